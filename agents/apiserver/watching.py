@@ -16,6 +16,7 @@ from podwire.agents.apiserver.sharing import in_parts
 from podwire.agents.apiserver.streaming import stream
 from podwire.emulator.apimachinery.objects import dump_json
 from podwire.emulator.apimachinery.status import StatusError, bad_request, expired
+from podwire.emulator.runtime.ticks import next_tick
 
 if TYPE_CHECKING:
     import random
@@ -172,7 +173,7 @@ async def _pump(
 ) -> None:
     loop = asyncio.get_running_loop()
     deadline = loop.time() + asked.timeout_s
-    bookmark_at = loop.time() + BOOKMARK_PERIOD_S if asked.bookmarks else deadline
+    bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if asked.bookmarks else deadline
     look_at = 0.0
     # It outlasts many events: a timeout around each waiting would cost as much as an event.
     timer: asyncio.TimerHandle | None = None
@@ -195,11 +196,11 @@ async def _pump(
                     return
                 # One at the end, too: the next watch begins there.
                 if asked.bookmarks and now >= min(bookmark_at, deadline):
-                    bookmark_at = now + BOOKMARK_PERIOD_S
+                    bookmark_at = next_tick(now, BOOKMARK_PERIOD_S)
                     await write(form.bookmark(cache.revision, None))
                 if now >= deadline:
                     return
-                look_at = min(deadline, bookmark_at, now + WATCH_LIVENESS_S)
+                look_at = min(deadline, bookmark_at, next_tick(now, WATCH_LIVENESS_S))
                 timer = loop.call_at(look_at, watcher.wake.set)
             await watcher.wake.wait()
     finally:

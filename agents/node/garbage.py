@@ -6,10 +6,11 @@ them and finds nothing.  Pods that end leave garbage, and the next ones would ta
 
 from __future__ import annotations
 
-import asyncio
 import gc
 import time
 from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.runtime.ticks import until_tick
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -30,7 +31,7 @@ async def collect_when_idle(
     """Collect once after each time of work; returns only when cancelled."""
     had_work, before_s = True, used_s()
     while True:
-        await asyncio.sleep(PERIOD_S)
+        await until_tick(PERIOD_S)
         now_s = used_s()
         if now_s - before_s > WORK_S:
             had_work = True

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 async def test_garbage_is_collected_once_after_each_time_of_work(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(garbage, "PERIOD_S", 0)
+    monkeypatch.setattr(garbage, "until_tick", lambda period_s: asyncio.sleep(0))
     monkeypatch.setattr(garbage, "WORK_S", 0.05)
     monkeypatch.setattr(garbage, "MAX_NEW", 1 << 30)
     work = [0.01, 0.01, 2.0, 0.06, 0.01, 0.01, 0.04, 0.3, 0.0, 0.0]
@@ -45,7 +45,7 @@ async def test_garbage_is_collected_once_after_each_time_of_work(
 async def test_an_idle_node_collects_what_its_heartbeats_leave(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(garbage, "PERIOD_S", 0)
+    monkeypatch.setattr(garbage, "until_tick", lambda period_s: asyncio.sleep(0))
     counts = [0, 100, 900, 0, 0]
     monkeypatch.setattr(gc, "get_count", lambda: (counts.pop(0) if counts else 0, 0, 0))
     collected: list[int] = []

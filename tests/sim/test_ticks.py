@@ -1,0 +1,29 @@
+"""Periodic work of a process happens at the same instants."""
+
+from __future__ import annotations
+
+import asyncio
+
+from podwire.emulator.runtime.ticks import next_tick, until_tick
+from podwire.emulator.sim.world import World, simulate
+
+
+def test_periods_that_began_at_different_times_end_together() -> None:
+    async def story(world: World) -> dict[int, list[float]]:
+        woken: dict[int, list[float]] = {5: [], 10: []}
+
+        async def work(period_s: int, begins_s: float) -> None:
+            await asyncio.sleep(begins_s)
+            while world.loop.time() < 20:
+                await until_tick(period_s)
+                woken[period_s].append(round(world.loop.time(), 6))
+                await asyncio.sleep(0.3)
+
+        await asyncio.gather(work(5, 1.7), work(10, 3.1))
+        return woken
+
+    assert simulate(story) == {5: [5, 10, 15, 20], 10: [10, 20]}
+
+
+def test_a_timer_that_fires_early_does_not_work_twice() -> None:
+    assert next_tick(9.9999, 10) == 20
