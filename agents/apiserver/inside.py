@@ -9,14 +9,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
-from urllib.parse import unquote
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from aiohttp import web
-from multidict import CIMultiDict, MultiDict
 
 from podwire.agents.apiserver.call import Call
 from podwire.agents.apiserver.config import UserInfo
+from podwire.agents.apiserver.inner_request import inner_request
 from podwire.agents.apiserver.lists import Selection
 from podwire.agents.apiserver.sharing import select
 from podwire.agents.apiserver.watching import Watcher
@@ -70,47 +69,6 @@ class InsideAccess:
         return _InsideClient(self._served, config, **options)
 
 
-class _Body:
-    """A request's content; an asynchronous generator would cost as much as a small request."""
-
-    def __init__(self, data: bytes | None) -> None:
-        self._data = data
-
-    def iter_any(self) -> _Body:
-        return self
-
-    def __aiter__(self) -> _Body:
-        return self
-
-    async def __anext__(self) -> bytes:
-        data, self._data = self._data, None
-        if not data:
-            raise StopAsyncIteration
-        return data
-
-
-class _Request:
-    """What handlers use of ``web.BaseRequest``."""
-
-    transport = None
-
-    def __init__(
-        self,
-        method: str,
-        path: str,
-        params: Mapping[str, str] | None,
-        data: bytes | None,
-        headers: Mapping[str, str],
-    ) -> None:
-        self.method = method
-        self.path = unquote(path)
-        self.path_qs = path
-        self.query = MultiDict(params or {})
-        self.headers = CIMultiDict(headers)
-        self.content = _Body(data)
-        self.content_length = len(data or b"")
-
-
 class _InsideClient(RestClient):
     def __init__(self, served: _Served, config: KubeConfig, **options: Any) -> None:
         super().__init__(config, **options)
@@ -129,10 +87,10 @@ class _InsideClient(RestClient):
     ) -> RawResponse:
         if self._aggregation.whose(path.strip("/").split("/")) is not None:
             return await super()._once(method, path, params, data, headers)
-        request = _Request(method, path, params, data, {**self._headers, **(headers or {})})
+        request = inner_request(method, path, params, data, {**self._headers, **(headers or {})})
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
-                response = await self._handler.handle(cast("web.BaseRequest", request))
+                response = await self._handler.handle(request)
         except TimeoutError:
             raise ApiUnreachableError(f"{method} {path}: no answer in time", sent=True) from None
         assert isinstance(response, web.Response)
@@ -145,7 +103,7 @@ class _InsideClient(RestClient):
     ) -> Selection:
         kind = self._registry.get(resource.group, resource.version, resource.plural)
         selectors = {"labelSelector": label_selector, "fieldSelector": field_selector}
-        request = cast("web.BaseRequest", _Request("GET", "", selectors, None, {}))
+        request = inner_request("GET", "", selectors, None, {})
         return Selection.of(Call(request, UserInfo(""), kind, namespace, "", ""))
 
     async def list(

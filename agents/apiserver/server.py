@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver import health, subresources
 from podwire.agents.apiserver.auth import user_object
+from podwire.agents.apiserver.batches import serve_batch
 from podwire.agents.apiserver.call import Call
 from podwire.agents.apiserver.computed import Computed
 from podwire.agents.apiserver.metrics import Metrics
@@ -22,6 +24,7 @@ from podwire.emulator.apimachinery.status import (
     unavailable,
 )
 from podwire.emulator.errors import UsageError
+from podwire.emulator.kubeclient.batches import BATCH_PATH
 from podwire.emulator.runtime.open_files import is_exhausted
 from podwire.emulator.runtime.stretches import Measured, StepClock
 
@@ -92,10 +95,14 @@ class ApiServer:
         self._log = log
         self._steps = StepClock()
 
-    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request."""
+    async def handle(
+        self, request: web.BaseRequest, user: UserInfo | None = None
+    ) -> web.StreamResponse:
+        """Answer one request; the ``user`` is known for those of a batch."""
         try:
-            user = self._authenticator.user(request)
+            user = user or self._authenticator.user(request)
+            if request.path == BATCH_PATH:
+                return await serve_batch(request, functools.partial(self.handle, user=user))
             if self._gate is not None:
                 user = await self._gate.admit(request, user)
             work = Measured(self._route(request, user), self._steps)

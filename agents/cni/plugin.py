@@ -14,6 +14,8 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+import orjson
+
 from podwire.agents.cni import masquerade
 from podwire.agents.cni.bridge import BridgeConf, BridgePlugin, container_routes
 from podwire.agents.cni.conf import NetworkConf, default_conf, load_conf
@@ -223,7 +225,7 @@ class NodeCni:
             "result": result.to_json("0.3.1" if conf.cni_version < "0.3" else conf.cni_version),
         }
         path = self._result_path(conf.name, container_id, ifname)
-        _write(_write_new, path, _encode(document).encode())
+        _write(_write_new, path, orjson.dumps(document))
 
     def _cached(self, network: str, container_id: str, ifname: str) -> CniResult | None:
         try:

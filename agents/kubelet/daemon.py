@@ -1,7 +1,7 @@
 """The kubelet as a daemon: informers, a worker for each pod, registration, heartbeats, its API.
 
-A pod that starts causes six requests to the API server, whatever the numbers of pods and nodes are:
-two statuses, a token, and the events Pulled, Created and Started.
+A pod that starts causes a token, one or two statuses and three events, whatever the numbers of pods
+and nodes are.  Those of several pods go together while the API server is busy.
 """
 
 from __future__ import annotations
@@ -37,14 +37,15 @@ from podwire.agents.kubelet.worker import PodWorker
 from podwire.emulator.apimachinery.hostports import host_ports, ports_clash
 from podwire.emulator.errors import PodwireError
 from podwire.emulator.images.table import default_registry
+from podwire.emulator.kubeclient.batches import BatchingClient
 from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kubeclient.events import EventRecorder
 from podwire.emulator.kubeclient.informer import Informer
 from podwire.emulator.kubeclient.meta import key_of, resource_version
 from podwire.emulator.kubeclient.resource import LEASES, NODES, PODS, SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
 from podwire.emulator.kubeclient.sharing import SharedParts
 from podwire.emulator.runtime.notices import API_SERVER, level_of
+from podwire.emulator.runtime.ticks import next_tick, until_tick
 from podwire.emulator.runtime.usage import count_tasks
 from podwire.emulator.shell.processes import Processes
 from podwire.emulator.workloads.cluster_watches import ClusterWatches
@@ -55,6 +56,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.record import PodRecord
     from podwire.agents.kubelet.core.sandbox import PodNetwork
+    from podwire.emulator.kubeclient.rest import RestClient
     from podwire.emulator.netstack.kernel import Kernel
     from podwire.emulator.runtime.role import RoleEnv
     from podwire.emulator.runtime.stack import StackNetwork
@@ -66,9 +68,9 @@ if TYPE_CHECKING:
 
 # nodeStatusReportFrequency of the real kubelet.
 STATUS_REPORT_S = 300.0
-# How often to check the network plugin while it is not ready, and once it is.
+# How often to check the network plugin while it is not ready, and once it is (updateRuntimeUp).
 READY_POLL_S = 0.02
-READY_CHECK_S = 1.0
+READY_CHECK_S = 5.0
 # Pods that are there at the start wait up to a second for the network plugin: so long would their
 # workers back off.
 FIRST_READY_POLLS = 50
@@ -150,6 +152,7 @@ class Kubelet:
         self._node: Mapping[str, Any] | None = None
         # The API server has had the Node's condition Ready.
         self._told_ready = asyncio.Event()
+        self._look_at_node = asyncio.Event()
         # A new node has none: most kubelets start there.
         self._has_lease = False
         # The status of the Node's condition Ready that was reported last in the terminal.
@@ -283,7 +286,7 @@ class Kubelet:
     async def _refresh_volumes(self) -> None:
         """Bring changed ConfigMaps and Secrets into the files of running pods."""
         while True:
-            await asyncio.sleep(VOLUMES_PERIOD_S)
+            await until_tick(VOLUMES_PERIOD_S)
             try:
                 await self._runtime.content.refresh([each.pod for each in self.workers.values()])
             except (ApiError, ApiUnreachableError, PodwireError) as error:
@@ -365,6 +368,7 @@ class Kubelet:
         """Keep the newest Node object; ignore versions older than our last write."""
         if new is not None and resource_version(new) > resource_version(self._node):
             self._node = new
+            self._look_at_node.set()
         self._report_readiness(new)
 
     def _report_readiness(self, node: Object | None) -> None:
@@ -397,6 +401,7 @@ class Kubelet:
         reported: str | None = "never"
         due_at = 0.0
         while True:
+            self._look_at_node.clear()
             not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
             denied = differs(self.config, self._node, not_ready)
             if not_ready != reported or denied or now >= due_at:
@@ -419,11 +424,17 @@ class Kubelet:
                 reported, due_at = not_ready, now + STATUS_REPORT_S
                 if not_ready is None:
                     self._told_ready.set()
-            await asyncio.sleep(READY_POLL_S if not_ready is not None else READY_CHECK_S)
+            if not_ready is not None:
+                await asyncio.sleep(READY_POLL_S)
+                continue
+            loop = asyncio.get_running_loop()
+            timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), self._look_at_node.set)
+            await self._look_at_node.wait()
+            timer.cancel()
 
     async def _collect_sandboxes(self) -> None:
         while True:
-            await asyncio.sleep(COLLECT_S)
+            await until_tick(COLLECT_S)
             live = [each for worker in self.workers.values() for each in worker.sandbox_ids]
             try:
                 dead = await self._plugin.collect(live)
@@ -458,7 +469,7 @@ class Kubelet:
                 continue
             retry_s = API_RETRY_S
             self._meter.note()
-            await asyncio.sleep(self.config.heartbeat_s)
+            await until_tick(self.config.heartbeat_s)
 
     async def _put_lease(self) -> None:
         uid = (self._node or {}).get("metadata", {}).get("uid", "")
@@ -513,7 +524,7 @@ async def run_kubelet(
         from podwire.agents.kubelet.real_containers import real_containers
 
         registry, containers = real_containers(config, env.log)
-    async with RestClient(
+    async with BatchingClient(
         config.kubeconfig,
         rng=env.rng,
         user_agent="kubelet",

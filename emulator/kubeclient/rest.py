@@ -346,8 +346,7 @@ class RestClient:
         backoff = Backoff(_RETRY, self.rng)
         for remaining in range(MAX_TRIES - 1, -1, -1):
             try:
-                async with self._inflight:
-                    answer = await self._once(method, path, params, data, headers)
+                answer = await self._exchange(method, path, params, data, headers)
             except ApiUnreachableError as error:
                 if not remaining or (error.sent and method != "GET"):
                     raise
@@ -362,6 +361,17 @@ class RestClient:
                 raise failure
             await asyncio.sleep(max(wait_s, backoff.next_delay_s()))
         raise AssertionError("unreachable: the last try raises")
+
+    async def _exchange(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, str] | None,
+        data: bytes | None,
+        headers: Mapping[str, str] | None,
+    ) -> RawResponse:
+        async with self._inflight:
+            return await self._once(method, path, params, data, headers)
 
     async def _once(
         self,
