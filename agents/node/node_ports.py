@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.errors import UsageError
@@ -161,7 +160,7 @@ class NodePorts:
         what = "the node's port"
         if protocol == "tcp":
             listener = self._guard.listen(self._host, real_port, what)
-            return await asyncio.start_server(self._serve(port), sock=listener)
+            return await self._outside.loop.create_server(self._serve(port), sock=listener)
         senders = self._guard.senders(self._host, real_port, what, self._is_node)
         return await self._open(protocol, port, self._host, real_port, senders)
 
@@ -169,22 +168,25 @@ class NodePorts:
         self, protocol: str, port: int, host: str, real_port: int, senders: Senders | None = None
     ) -> Listener:
         """Let clients of a real address reach a port of the node."""
+        loop = self._outside.loop
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:
-                return await asyncio.start_server(self._serve(port), sock=opened)
-            return await asyncio.start_server(self._serve(port), host, real_port)
+                return await loop.create_server(self._serve(port), sock=opened)
+            return await loop.create_server(self._serve(port), host, real_port)
         if protocol == "udp":
-            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
+            transport, _ = await loop.create_datagram_endpoint(
                 lambda: _UdpPort(self._outside, (self._node_ip, port), senders),
                 local_addr=(host, real_port),
             )
             return transport
         raise UsageError(f"nodePort {port}: no listener for protocol {protocol!r}")
 
-    def _serve(self, port: int) -> Callable[[asyncio.StreamReader, asyncio.StreamWriter], None]:
-        dial = functools.partial(self._outside.open_connection, self._node_ip, port)
-        return functools.partial(self._relays.accept, dial, f"nodePort {port}")
+    def _serve(self, port: int) -> Callable[[], asyncio.Protocol]:
+        return self._relays.factory(
+            lambda factory: self._outside.create_connection(factory, self._node_ip, port),
+            f"nodePort {port}",
+        )
 
 
 class _UdpPort(asyncio.DatagramProtocol):

@@ -82,14 +82,14 @@ class Outside:
         assert self._driver is not None, "connect() first"
         self._driver.start()
         await self._name_server.start(self._gateway)
+        connect = asyncio.get_running_loop().create_connection
         for target in self._targets:
-            dial = functools.partial(asyncio.open_connection, target.host, target.host_port)
-            what = f"relay to {target.host}:{target.host_port}"
-            serve = functools.partial(self._relays.accept, dial, what)
+            dial = functools.partial(connect, host=target.host, port=target.host_port)
+            serve = self._relays.factory(dial, f"relay to {target.host}:{target.host_port}")
             if target.ip == self._node_ip:
-                server = await node.start_server(serve, "0.0.0.0", target.port)
+                server = await node.create_server(serve, "0.0.0.0", target.port)
             else:
-                server = await self.network.start_server(serve, format_ip(target.ip), target.port)
+                server = await self.network.create_server(serve, format_ip(target.ip), target.port)
             self._servers.append(server)
 
     async def close(self) -> None:

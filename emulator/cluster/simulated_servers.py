@@ -6,6 +6,7 @@ So requests to them are packets of the nodes, which get lost, are counted and me
 from __future__ import annotations
 
 import asyncio
+import functools
 import itertools
 import json
 from typing import TYPE_CHECKING, Any, Final
@@ -16,7 +17,7 @@ from podwire.agents.node.boot import NIC, mac_of
 from podwire.emulator.addr import Prefix, parse_ip
 from podwire.emulator.kubeclient.config import KubeConfig
 from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.relay import relay
+from podwire.emulator.runtime.relay import Relays
 from podwire.emulator.runtime.stack import StackNetwork
 from podwire.emulator.runtime.stack_http import StackSite
 from podwire.emulator.runtime.stack_servers import Server, ServerNetwork
@@ -55,19 +56,12 @@ def join_to_segment(
 ) -> SimHost:
     """A machine whose server listens in the fabric, and is reached there and by the nodes."""
     host, network = _machine(world, segment, site, name, address)
-    log = world.env(f"{name} relay").log
-
-    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        await relay(
-            reader,
-            writer,
-            lambda: asyncio.open_connection(address, port),
-            what=f"relay to {name}",
-            log=log,
-        )
+    relays = Relays(world.env(f"{name} relay").log)
+    dial = functools.partial(world.loop.create_connection, host=address, port=port)
 
     async def listen() -> None:
-        server = await network.start_server(serve, address, port)
+        factory = relays.factory(dial, f"relay to {name}")
+        server = await network.create_server(factory, address, port)
         await server.serve_forever()
 
     host.spawn(listen(), name="relay")

@@ -16,6 +16,6 @@ if TYPE_CHECKING:
 async def open_way(network: AsyncioNetwork, address: str, port: int) -> asyncio.Server:
     """Listen at a free port of the loopback; connections go on from ``network``."""
     relays = Relays(logging.getLogger("podwire"), logging.DEBUG)
-    dial = functools.partial(network.open_connection, address, port)
-    accept = functools.partial(relays.accept, dial, f"way to {address}:{port}")
-    return await asyncio.start_server(accept, "127.0.0.1", 0)
+    dial = functools.partial(network.create_connection, host=address, port=port)
+    factory = relays.factory(dial, f"way to {address}:{port}")
+    return await asyncio.get_running_loop().create_server(factory, "127.0.0.1", 0)

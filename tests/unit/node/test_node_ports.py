@@ -17,6 +17,7 @@ from podwire.agents.node.node_ports import NodePorts
 from tests.support.waiting import DEADLINE_S, until
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
     from podwire.emulator.runtime.stack import StackNetwork
@@ -43,15 +44,19 @@ class Silent:
         for end in self.far_ends:
             end.close()
 
-    async def open_connection(
-        self, host: str, port: int
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    async def create_connection(
+        self, factory: Callable[[], asyncio.Protocol], host: str, port: int
+    ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         self.asked += 1
         if not self._opens:
-            await asyncio.get_running_loop().create_future()
+            await self.loop.create_future()
         ours, theirs = socket.socketpair()
         self.far_ends.append(theirs)
-        return await asyncio.open_connection(sock=ours)
+        return await self.loop.create_connection(factory, sock=ours)
 
 
 def ports_of(network: Silent, early: EarlyPorts | None = None) -> NodePorts:
@@ -138,14 +143,15 @@ def is_open(port: int) -> bool:
 async def test_a_port_that_only_root_may_take_is_open_higher_up(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    start_server = asyncio.start_server
+    loop = asyncio.get_running_loop()
+    create_server = loop.create_server
 
     async def for_users(serve: Any, host: str, port: int) -> asyncio.AbstractServer:
         if port < 1024:
             raise PermissionError(errno.EACCES, "Permission denied")
-        return await start_server(serve, host, port)
+        return await create_server(serve, host, port)
 
-    monkeypatch.setattr(node_ports.asyncio, "start_server", for_users)
+    monkeypatch.setattr(loop, "create_server", for_users)
     monkeypatch.setattr(node_ports, "UNPRIVILEGED_OFFSET", (moved := free_port()) - 80)
     network = Silent()
     ports = ports_of(network)
