@@ -8,9 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.netstack.ip.fib import Route, RouteType
 from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import ipv4, tcp, udp, vxlan
+from podwire.emulator.wire import icmpv4, ipv4, tcp, udp, vxlan
 from podwire.emulator.wire.ethernet import Frame
 from tests.support.effort import examples
 from tests.support.joined_kernels import Segment
@@ -44,6 +45,11 @@ class Sink:
     def deliver(self, packet: Packet) -> Drop | None:
         self.got.append(packet.data)
         return None
+
+    def icmp_echo_reply(self, packet: Packet) -> None:
+        self.got.append(packet.data)
+
+    icmp_error = icmp_echo_reply
 
 
 class World:
@@ -122,13 +128,16 @@ def flows(draw) -> list[bytes]:
     count = draw(st.integers(1, 6))
     ttl = draw(st.sampled_from([64, 62, 2, 1]))
     # TCP for the pod's own socket is joined, which is another test's story.
-    proto = 17 if dst == parse_ip("10.2.1.2") else draw(st.sampled_from([6, 17]))
+    proto = draw(st.sampled_from([1, 17] if dst == parse_ip("10.2.1.2") else [1, 6, 17]))
     sport = draw(st.sampled_from([5000, 5001]))
     flags = draw(st.sampled_from([tcp.SYN, tcp.ACK, tcp.ACK, tcp.ACK | tcp.PSH, tcp.FIN | tcp.ACK]))
     plain = draw(st.booleans())
     out = []
     for number in range(count):
-        if proto == 17:
+        if proto == 1:
+            echo = icmpv4.ECHO_REQUEST if plain else icmpv4.ECHO_REPLY
+            body = icmpv4.Icmp(echo, 0, sport << 16 | number, bytes(size)).emit()
+        elif proto == 17:
             body = udp.Udp(sport, 53, bytes(size)).emit(src, dst, with_checksum=plain)
         else:
             body = tcp.Tcp(sport, 80, number * size, 7, flags, 100, bytes(size)).emit(src, dst)
@@ -136,7 +145,7 @@ def flows(draw) -> list[bytes]:
         df = draw(st.sampled_from([0, ipv4.DF]))
         out.append(ipv4.build(src, dst, proto, body, ttl=ttl, ident=ident, frag=df))
     odd = draw(st.integers(-1, count - 1))
-    kind = draw(st.sampled_from(["checksum", "length", "short", "none"]))
+    kind = draw(st.sampled_from(["checksum", "length", "short", "content", "none"]))
     if odd >= 0 and kind == "checksum":
         data = bytearray(out[odd])
         data[10] ^= draw(st.integers(1, 255))
@@ -145,6 +154,8 @@ def flows(draw) -> list[bytes]:
         out[odd] = ipv4.with_total_length(out[odd][:20], 5000, 1, 0) + out[odd][20:]
     elif odd >= 0 and kind == "short":
         out[odd] = out[odd][:-1]
+    elif odd >= 0 and kind == "content" and proto == 1:
+        out[odd] = out[odd][:-1] + b"?"
     return out
 
 
@@ -154,7 +165,10 @@ def replies(draw) -> list[bytes]:
     src, dst = parse_ip("10.2.1.2"), parse_ip(draw(hosts))
     sport = draw(st.sampled_from([53, 5353]))
     body = udp.Udp(sport, 5000, bytes(draw(st.integers(0, 100)))).emit(src, dst)
-    return [ipv4.build(src, dst, 17, body, ident=draw(st.integers(0, 65535)))] * 2
+    proto = draw(st.sampled_from([1, 17]))
+    if proto == 1:
+        body = icmpv4.Icmp(icmpv4.ECHO_REQUEST, 0, 5000 << 16, body).emit()
+    return [ipv4.build(src, dst, proto, body, ident=draw(st.integers(0, 65535)))] * 2
 
 
 steps = st.lists(
@@ -163,6 +177,7 @@ steps = st.lists(
         st.tuples(st.just("receive"), flows()),
         st.tuples(st.just("output"), replies()),
         st.tuples(st.just("wait"), st.sampled_from([0.5, 3.0, 40.0])),
+        st.tuples(st.just("route"), st.sampled_from(["10.2.3.2/32", "10.2.2.9/32"])),
         st.tuples(st.just("rule"), st.sampled_from(["-s 10.2.2.2/32 -j DROP", "-p udp"])),
     ),
     min_size=1,
@@ -188,6 +203,10 @@ def test_nobody_can_tell_the_cache_from_the_slow_path(story) -> None:
                         world.pod.output(data)
                 case "wait":
                     world.net.advance(argument)
+                case "route":
+                    world.root.route_replace(
+                        Route(Prefix.parse(argument), type=RouteType.BLACKHOLE)
+                    )
                 case "rule":
                     world.root.netfilter.restore(f"*filter\n-A FORWARD {argument}\nCOMMIT\n")
             seen.append(world.observe())

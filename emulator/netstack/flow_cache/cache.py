@@ -11,7 +11,7 @@ so a corrupt packet takes the slow path and is dropped there.
 
 An entry is void when anything changed (the kernel's generation), when its connection has changed in
 conntrack, or while somebody captures or traces.  Packets with SYN, FIN or RST, with IP options,
-fragments and ICMP always take the slow path.
+fragments and ICMP other than pings always take the slow path.
 """
 
 from __future__ import annotations
@@ -19,10 +19,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.netstack.devices.underlay import VXLAN_PREFIX, Underlay
+from podwire.emulator.netstack.flow_cache.echo import EchoEntry
 from podwire.emulator.netstack.flow_cache.entry import FlowEntry, header_key, plain_flow
 from podwire.emulator.netstack.flow_cache.log import FlowLog
 from podwire.emulator.netstack.flow_cache.outer import OUTER_LEN, has_outer, outer_key
-from podwire.emulator.netstack.packet import UDP, Drop, Packet
+from podwire.emulator.netstack.packet import ICMP, UDP, Drop, Packet
 
 if TYPE_CHECKING:
     from podwire.emulator.netstack.kernel import Kernel
@@ -77,7 +78,8 @@ class FlowCache:
         # Something changed while the packet was handled: part of its log may be outdated.
         if self._generation != kernel.generation:
             return
-        entry = FlowEntry.of(data, offset, flow, outer=outer)
+        kind = EchoEntry if data[offset + 9] == ICMP else FlowEntry
+        entry = kind.of(data, offset, flow, outer=outer)
         if entry is not None:
             if len(self._entries) >= MAX_ENTRIES:
                 self._entries.clear()

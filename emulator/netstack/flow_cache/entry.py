@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.netstack import gso
 from podwire.emulator.netstack.devices.underlay import Egress, Underlay
 from podwire.emulator.netstack.flow_cache.outer import OUTER_LEN, OuterReader, OuterWriter
-from podwire.emulator.netstack.packet import TCP, UDP, Packet
+from podwire.emulator.netstack.packet import ICMP, TCP, UDP, Packet
+from podwire.emulator.wire.icmpv4 import ECHO_REPLY, ECHO_REQUEST
 
 if TYPE_CHECKING:
     from podwire.emulator.netstack.devices.fdb import FdbEntry
@@ -29,7 +30,7 @@ MAX_STRUCTS: Final = 64
 
 
 def plain_flow(data: bytes, at: int, end: int) -> bool:
-    """True for what can be cached: whole TCP (ACK, PSH only) or UDP packets without IP options.
+    """True for what can be cached: whole TCP (ACK, PSH only), UDP or pings without IP options.
 
     The packet is ``data[at:end]``: what follows it in a batch is another datagram's.
     """
@@ -38,12 +39,18 @@ def plain_flow(data: bytes, at: int, end: int) -> bool:
     proto = data[at + 9]
     if proto == TCP:
         return end >= at + 40 and data[at + 33] in _PLAIN_FLAGS
-    return proto == UDP
+    return proto == UDP or (proto == ICMP and data[at + 20] in (ECHO_REQUEST, ECHO_REPLY))
 
 
 def header_key(data: bytes, start: int, prefix: int) -> bytes:
-    """The bytes that identify a flow: prefix, TOS, flags, TTL, protocol, addresses, ports."""
+    """The bytes that identify a flow: prefix, TOS, flags, TTL, protocol, addresses, ports.
+
+    A ping has type, code and identifier in place of ports.
+    """
     at = start + prefix
+    if data[at + 9] == ICMP:
+        tail = data[at + 12 : at + 22] + data[at + 24 : at + 26]
+        return data[start : at + 2] + data[at + 6 : at + 10] + tail
     return data[start : at + 2] + data[at + 6 : at + 10] + data[at + 12 : at + 24]
 
 

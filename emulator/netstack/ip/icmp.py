@@ -76,8 +76,6 @@ class IcmpLayer:
             return Drop(DropReason.BAD_HEADER, "ICMP message of less than 8 bytes")
         if checksum(data[start:]):
             return Drop(DropReason.BAD_CHECKSUM, "ICMP")
-        if packet.flow is not None:
-            packet.flow.cacheable = False
         kind = data[start]
         if kind == icmpv4.ECHO_REQUEST:
             return self._answer(packet)
@@ -106,15 +104,15 @@ class IcmpLayer:
         value = (data[start + 2] << 8 | data[start + 3]) + 0x800
         value = (value & 0xFFFF) + (value >> 16)
         message = b"".join((b"\x00\x00", value.to_bytes(2, "big"), data[start + 4 :]))
-        answer = Packet(
-            ipv4.build(
-                *(packet.dst, packet.src, ICMP, message),
-                ident=ns.next_ident(),
-                tos=data[1] & 0x1E,
-            )
+        reply = ipv4.build(
+            *(packet.dst, packet.src, ICMP, message), ident=ns.next_ident(), tos=data[1] & 0x1E
         )
-        answer.trace = packet.trace
-        ns.ip.output_packet(answer)
+        if packet.trace is None:
+            ns.output(reply)
+        else:
+            answer = Packet(reply)
+            answer.trace = packet.trace
+            ns.ip.output_packet(answer)
         return None
 
     def _note_path_mtu(self, packet: Packet) -> None:

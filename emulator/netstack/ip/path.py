@@ -193,6 +193,8 @@ class Ipv4Path:
             refused: Drop | None = ns.delivery.deliver(packet)
             return refused
         if proto == ICMP:
+            if packet.flow is not None:
+                packet.flow.outputs.append(FlowOutput("local", ns, packet.data, dev=dev.name))
             return ns.icmp.receive(packet)
         if proto == IPIP:
             # ip_tunnel_lookup: the tunnel whose addresses match most specifically.

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from podwire.emulator.addr import format_ip, parse_ip
 from podwire.emulator.netstack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.netstack.packet import DropReason
 from podwire.emulator.netstack.records import NeighState
 from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.netstack.trace import TraceFilter
 from podwire.emulator.wire import ethernet, icmpv4, ipv4, udp, vxlan
 from tests.support.joined_kernels import Segment
 from tests.support.tcp_transfers import connected, transfer
@@ -215,3 +218,30 @@ def test_a_packet_that_moves_a_station_voids_entries_for_the_rest_of_its_batch()
     while socket.receive() is not None:
         received += 1
     assert received == 4
+
+
+@pytest.mark.parametrize("masquerade", [False, True])
+def test_cached_pings_are_counted_and_answered_like_others(masquerade: bool) -> None:
+    seen = []
+    for is_cached in (True, False):
+        net = Segment()
+        a, b = net.pod(0, 2), net.pod(1, 2)
+        root = net.kernels[0].root
+        rule = "-p icmp -j MASQUERADE" if masquerade else "-m conntrack --ctstate NEW"
+        root.netfilter.restore(f"*nat\n-A POSTROUTING {rule}\nCOMMIT\n")
+        for kernel in () if is_cached else net.kernels:
+            kernel.trace_arm(TraceFilter.udp(b"nothing holds this"))
+        sock, answers = a.sockets.ping_open(), []
+        for seq in range(10):
+            misses = [kernel.flows.misses for kernel in net.kernels]
+            sock.send(parse_ip("10.2.2.2"), seq, bytes([seq]) * seq)
+            net.settle()
+            answers.append(sock.receive())
+        assert [kernel.flows.misses for kernel in net.kernels] == misses
+        assert all(bool(kernel.flows.hits) == is_cached for kernel in net.kernels)
+        assert [(each.seq, each.ttl, each.data) for each in answers] == [
+            (seq, 62, bytes([seq]) * seq) for seq in range(10)
+        ]
+        counted = [(each.packets, each.octets) for each in root.netfilter.conntrack]
+        seen.append((counted, [ns.links() for ns in (a, root, net.kernels[1].root, b)]))
+    assert seen[0] == seen[1]

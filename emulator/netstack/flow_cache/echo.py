@@ -1,0 +1,56 @@
+"""The flow cache's entry for pings: requests or replies with one identifier (RFC 792)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.netstack.flow_cache.entry import FlowEntry
+from podwire.emulator.netstack.packet import Packet
+
+if TYPE_CHECKING:
+    from podwire.emulator.netstack.flow_cache.log import FlowLog
+    from podwire.emulator.netstack.netns import NetNs
+
+
+class EchoEntry(FlowEntry):
+    """Rewrites the IPv4 header alone; pings whose identifier is translated have no entry."""
+
+    __slots__ = ()
+
+    @classmethod
+    def of(
+        cls, data: bytes, offset: int, flow: FlowLog, *, outer: bool = False
+    ) -> FlowEntry | None:
+        """See ``FlowEntry``."""
+        if data[offset + 20 :] != flow.outputs[0].data[20:]:
+            return None
+        return super().of(data, offset, flow, outer=outer)
+
+    def run(self, payload: bytes, position: int, size: int, prefix: int, now: float) -> int:
+        """Take the datagram at ``position``: pings do not come in bulk."""
+        datagram = payload[position : position + size]
+        data = datagram[prefix:]
+        if self._outer_in is not None:
+            data = self._outer_in.strip(datagram, len(datagram))
+        if (
+            not 0 < len(data) <= self._max_length
+            or data[2] << 8 | data[3] != len(data)
+            or int.from_bytes(data[:20], "big") % 0xFFFF
+            or not self._ready(now)
+            or not self._account(1, len(data), now)
+        ):
+            return 0
+        self._emit([self._prefix + self._rewrite(data)], 0)
+        return 1
+
+    def _rewrite(self, data: bytes) -> bytes:
+        check = ((data[10] << 8 | data[11]) + self._ip_delta) % 0xFFFF
+        head = (self._new_first[-2:], data[2:6], self._new_middle, check.to_bytes(2, "big"))
+        return b"".join((*head, self._new_tail[:8], data[20:]))
+
+    def _deliver(self, data: bytes, gso_size: int) -> None:
+        ns: NetNs = self._receiver  # type: ignore[assignment]
+        packet = Packet(data, in_dev=self._dev)
+        drop = ns.icmp.receive(packet)
+        if drop is not None:
+            ns.discard(packet, drop)
