@@ -13,6 +13,7 @@ Most methods and attributes are optional.  ``examples/own-network`` is a small, 
 
 from __future__ import annotations
 
+import contextlib
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, Self
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     import asyncio
     import random
     from collections.abc import Callable, Iterable, Mapping, Sequence
+    from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
     from podwire.agents.apiserver.config import Admission, StorageRoot
@@ -77,6 +79,9 @@ class Network:
     # True if the network's daemons find the other nodes by themselves and report their real
     # addresses to ``Machine.nodes_changed``.  Otherwise nodes publish these addresses in etcd.
     discovers_nodes: ClassVar[bool] = False
+    # True if a node can be ready without knowing of any other.  When many start, each then reads
+    # the others once, when all are there (``Machine.reading_nodes``), and not one by one.
+    can_gather: ClassVar[bool] = False
     # Why each node needs its own real address, for an error message; "" if nodes can share one
     # address and use different ports.
     own_address_reason: ClassVar[str] = ""
@@ -230,6 +235,9 @@ class Machine:
     renew_pods: Callable[[Iterable[str]], None] = lambda sandbox_ids: None
     # The real address of a machine from which packets have come, by its emulated one.
     real_address: Callable[[str], str | None] = lambda ip: None
+    # For a network that ``can_gather``: ``async with`` it around reading and applying what other
+    # nodes have.  It waits until they are there, and ``podwire up`` waits for the block's end.
+    reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
 
 
 class NodeNetwork:

@@ -7,17 +7,14 @@ what a renderer prints.
 
 from __future__ import annotations
 
-import functools
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from podwire.emulator.errors import UsageError
 
-# Addresses that are remembered as numbers, and as many as text: those of a thousand nodes and their
-# subnets.  Each takes 200 bytes, in every node once it has seen so many pods come and go.
-REMEMBERED: Final = 2048
 IP_MAX = 0xFFFFFFFF
 BROADCAST_MAC = b"\xff" * 6
 ZERO_MAC = b"\x00" * 6
+_OCTETS: Final = {str(number): number for number in range(256)}
 
 
 def parse_ip(text: str) -> int:
@@ -26,16 +23,14 @@ def parse_ip(text: str) -> int:
     Leading zeros are refused as in ``inet_pton(3)``: some programs read them as octal.
     """
     parts = text.split(".")
-    if len(parts) != 4:
-        raise UsageError(f"{text!r} is not an IPv4 address (expected a.b.c.d)")
-    value = 0
-    for part in parts:
-        if not (part.isascii() and part.isdigit()) or len(part) > 3 or int(part) > 255:
-            raise UsageError(f"{text!r} is not an IPv4 address (expected a.b.c.d)")
-        if len(part) > 1 and part[0] == "0":
-            raise UsageError(f"{text!r} is not an IPv4 address (leading zero in {part!r})")
-        value = value << 8 | int(part)
-    return value
+    try:
+        a, b, c, d = parts
+        return _OCTETS[a] << 24 | _OCTETS[b] << 16 | _OCTETS[c] << 8 | _OCTETS[d]
+    except (ValueError, KeyError):
+        odd = next((part for part in parts if part not in _OCTETS), "")
+    has_zero = len(parts) == 4 and len(odd) <= 3 and odd and (odd.lstrip("0") or "0") in _OCTETS
+    why = f"leading zero in {odd!r}" if has_zero else "expected a.b.c.d"
+    raise UsageError(f"{text!r} is not an IPv4 address ({why})")
 
 
 def format_ip(value: int) -> str:
@@ -43,16 +38,16 @@ def format_ip(value: int) -> str:
     return f"{value >> 24 & 255}.{value >> 16 & 255}.{value >> 8 & 255}.{value & 255}"
 
 
-if not TYPE_CHECKING:
-    # Type checkers forget the arguments of functions that are wrapped so.
-    parse_ip = functools.lru_cache(REMEMBERED)(parse_ip)
-    format_ip = functools.lru_cache(REMEMBERED)(format_ip)
-
-
 def parse_mac(text: str) -> bytes:
     """Return the six bytes of ``aa:bb:cc:dd:ee:ff``; raises UsageError for anything else."""
     parts = text.split(":")
     try:
+        if (
+            len(parts) == 6
+            and text[2::3] == ":::::"
+            and len(mac := bytes.fromhex("".join(parts))) == 6
+        ):
+            return mac
         if len(parts) == 6 and all(len(part) in (1, 2) for part in parts):
             return bytes(int(part, 16) for part in parts)
     except ValueError:

@@ -12,6 +12,7 @@ kernel; the list of all leases is read at the start and after a gap in the watch
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import datetime
 import logging
 from dataclasses import dataclass, replace
@@ -38,11 +39,13 @@ from podwire.emulator.errors import PodwireError, UsageError
 from podwire.emulator.runtime.notices import ETCD, level_of
 from podwire.emulator.runtime.replace_file import replace_file
 from podwire.emulator.runtime.single_error import single_error
+from podwire.emulator.runtime.ticks import until_tick
 from podwire.etcd.client import CompactedError, EtcdClient, EtcdError
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
+    from contextlib import AbstractAsyncContextManager
 
     from podwire.emulator.runtime.role import RoleEnv
     from podwire.emulator.runtime.stack_servers import ServerNetwork
@@ -103,6 +106,8 @@ class FlannelConfig:
     etcd_access: EtcdAccess = NO_ACCESS
     # Reaches etcd, in place of the host's network.
     servers: ServerNetwork | None = None
+    # Is entered for reading all leases, which may have to wait.
+    reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
 
     def __post_init__(self) -> None:
         """Check the margin as flannel does."""
@@ -306,7 +311,7 @@ class _Flanneld:
         """Repair rules and routes; nothing to do where nobody has changed anything."""
         seen = -1
         while True:
-            await asyncio.sleep(self._config.rules_resync_s)
+            await until_tick(self._config.rules_resync_s)
             if self._node.generation != seen:
                 self._ensure_rules()
                 self._programmer.repair(self._view)
@@ -318,8 +323,10 @@ class _Flanneld:
         wait_s = WATCH_RETRY_S[0]
         while True:
             try:
-                leases, revision = await self._registry.leases()
-                self._apply_snapshot(leases)
+                async with self._config.reading_nodes():
+                    leases, revision = await self._registry.leases()
+                    self._apply_snapshot(leases)
+                del leases  # it would stay as long as the watch
                 wait_s = WATCH_RETRY_S[0]
                 async with self._client.watch(
                     self._registry.subnets_prefix, prefix=True, start_revision=revision + 1

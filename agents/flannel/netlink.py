@@ -69,6 +69,8 @@ class FlannelKernel:
         self._source_ports = source_ports
         # The rules of flannel's chains as they were after the last write.
         self._written: dict[str, tuple[RuleSpec, ...]] = {}
+        # The chains of each rule set when they last lacked nothing; comparing is cheap.
+        self._found_whole: dict[RuleSet, list[tuple[RuleSpec, ...]]] = {}
         # A deleted device is created again with the same MAC address, which is in the node's lease.
         self._macs: dict[str, bytes] = {}
 
@@ -208,9 +210,14 @@ class FlannelKernel:
 
     def ensure_rules(self, rules: RuleSet) -> None:
         """Restore a rule set if any of its rules is missing or was changed."""
+        chains = (rules.chain, *(chain for chain, _ in rules.jumps))
+        present = [self._specs(rules.table, chain) for chain in chains]
+        if present == self._found_whole.get(rules):
+            return
         missing = rules.missing_jumps(self._read_chain)
         written = self._written.get(rules.chain)
         if not missing and (not rules.chain or written == self._specs(rules.table, rules.chain)):
+            self._found_whole[rules] = present
             return
         self._ns.netfilter.restore(rules.restore_text(missing))
         self._written[rules.chain] = self._specs(rules.table, rules.chain)

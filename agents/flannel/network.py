@@ -49,6 +49,7 @@ class Flannel(Network):
 
     name: ClassVar[str] = "flannel"
     default_pod_cidr: ClassVar[str] = "10.2.0.0/16"
+    can_gather: ClassVar[bool] = True
     etcd_prefix: ClassVar[str] = "/coreos.com"
     transport: ClassVar[str] = "flannel's VXLAN"
 

@@ -1,8 +1,9 @@
 """One node: an emulated kernel on real sockets, and the daemons of a Kubernetes node on it.
 
 It serves ``status``, ``exec``, ``use_socket``, ``join``, ``read_cuts``, ``crash``,
-``reset_connections``, ``give_back``, ``reaches``, ``until_applied``, ``capture``, ``netns``,
-``probe_plan``, ``trace_arm``, ``probe`` and ``trace_collect`` on its control socket.
+``reset_connections``, ``give_back``, ``reaches``, ``until_applied``, ``all_are_there``,
+``capture``, ``netns``, ``probe_plan``, ``trace_arm``, ``probe`` and ``trace_collect`` on its
+control socket.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from podwire.agents.node.commands import NodeCommands
 from podwire.agents.node.core.cuts import KUBE_PROXY
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.agents.node.early_ports import EarlyPorts
+from podwire.agents.node.gathering import Gathering
 from podwire.agents.node.host_ports import HostPorts
 from podwire.agents.node.joining import until_others_are_used
 from podwire.agents.node.kubelet import kubelet_config, said_of
@@ -141,6 +143,7 @@ class _Node:
                 "know_nodes": self._know_nodes,
                 "forget_node": self._forget_node,
                 "until_applied": self._until_applied,
+                "all_are_there": lambda call: self._gathering.end(),
                 **observer.handlers(),
             },
             env.log,
@@ -154,6 +157,7 @@ class _Node:
         self._joined: JoinedPrograms | None = None
         self._twins: Twins | None = None
         self._ready = False
+        self._gathering = Gathering(is_over=not env.gathers)
         # Set when kube-proxy has programmed what Services there are.
         self._has_rules = asyncio.Event()
         self._applied = Applied()
@@ -222,7 +226,9 @@ class _Node:
         """Connect with the other nodes, and the host with this one."""
         async with asyncio.TaskGroup() as group:
             if not self._config.pod_network.discovers_nodes:
-                underlay = UnderlayMap(client, entry, self._peers_changed, self._env.log)
+                underlay = UnderlayMap(
+                    client, entry, self._peers_changed, self._env.log, self._gathering.reading_nodes
+                )
                 group.create_task(underlay.run(), name="node.underlay")
             group.create_task(self._node_ports.run(), name="node.ports")
 
@@ -291,6 +297,7 @@ class _Node:
             links=self._links,
             renew_pods=self._renew_pods,
             real_address=self._peers.real_address,
+            reading_nodes=self._gathering.reading_nodes,
         )
 
     def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:

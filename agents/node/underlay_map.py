@@ -8,18 +8,23 @@ ended, like a switch port that loses its link.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Final
 
+import orjson
+
 from podwire.emulator.addr import parse_ip, parse_mac
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime.notices import level_of
+from podwire.emulator.runtime.ticks import until_tick
 from podwire.etcd.client import Code, CompactedError, EtcdError
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Mapping
+    from contextlib import AbstractAsyncContextManager
 
     from podwire.etcd.client import EtcdClient
 
@@ -54,16 +59,16 @@ class UnderlayEntry:
     def parse(cls, value: bytes) -> UnderlayEntry:
         """Parse a value; UsageError if it is invalid."""
         try:
-            entry = cls(**json.loads(value))
+            entry = cls(**orjson.loads(value))
             parse_ip(entry.ip)
             parse_ip(entry.underlay)
             parse_mac(entry.mac)
-            ports = (entry.vxlan_port, entry.carrier_port, entry.bgp_port)
-            if not all(type(port) is int for port in ports):
+            vxlan, carrier, bgp = entry.vxlan_port, entry.carrier_port, entry.bgp_port
+            if not type(vxlan) is type(carrier) is type(bgp) is int:
                 raise ValueError("ports must be numbers")
         except (ValueError, TypeError, AttributeError, RecursionError, UsageError) as error:
             raise UsageError(f"underlay entry {value[:MAX_LOGGED_BYTES]!r}: {error}") from None
-        if not all(0 < port < 65536 for port in ports[:2]) or not 0 <= entry.bgp_port < 65536:
+        if not (0 < vxlan < 65536 and 0 < carrier < 65536 and 0 <= bgp < 65536):
             raise UsageError(f"underlay entry {value!r}: ports must be 1 to 65535")
         return entry
 
@@ -86,7 +91,10 @@ class UnderlayMap:
         own: UnderlayEntry,
         on_change: OnChange,
         log: logging.Logger,
+        reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext,
     ) -> None:
+        """For ``reading_nodes`` see ``Gathering``."""
+        self._reading_nodes = reading_nodes
         self._client = client
         self._own = own
         self._on_change = on_change
@@ -114,7 +122,7 @@ class UnderlayMap:
                 else:
                     await self._client.lease_keep_alive_once(lease)
                 failing = False
-                await asyncio.sleep(LEASE_TTL_S / 3)
+                await until_tick(LEASE_TTL_S / 3)
             except (EtcdError, OSError) as error:
                 # Keep the lease: it may still exist when etcd works again.
                 if isinstance(error, EtcdError) and error.code is Code.NOT_FOUND:
@@ -129,9 +137,12 @@ class UnderlayMap:
     async def _follow(self) -> None:
         while True:
             try:
-                found = await self._client.get(PREFIX, prefix=True)
-                self._resync({kv.key: kv.value for kv in found.kvs})
-                await self._watch(found.revision + 1)
+                async with self._reading_nodes():
+                    found = await self._client.get(PREFIX, prefix=True)
+                    self._resync({kv.key: kv.value for kv in found.kvs})
+                revision = found.revision
+                del found  # it would stay as long as the watch
+                await self._watch(revision + 1)
             except CompactedError:
                 continue
             except (EtcdError, OSError) as error:

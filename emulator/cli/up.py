@@ -17,7 +17,9 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 from podwire.agents import networks
 from podwire.emulator.cli.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.log_lines import LogLines
+from podwire.emulator.cli.progress import Progress
 from podwire.emulator.cluster.caller import waiting_caller
+from podwire.emulator.cluster.capacity import find_room, shortage
 from podwire.emulator.cluster.directory import DISPOSABLE, ClusterDirectory
 from podwire.emulator.cluster.lifetime import Lifetime, parse_ttl
 from podwire.emulator.cluster.request import Request, with_absolute_files
@@ -38,6 +40,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.caller import Caller
     from podwire.emulator.cluster.plan import ClusterPlan
     from podwire.emulator.cluster.spec import ClusterSpec
+    from podwire.emulator.cluster.starting import Step
 
 # How often new log lines are printed in the foreground, and how many at once: a person must be able
 # to follow them, even if a hundred nodes log at the same time.
@@ -136,6 +139,8 @@ def run_cluster(
     parent = parent_process() if args.with_parent else None
     lifetime = Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
     check_limit(len(spec.nodes))
+    if lack := shortage(len(spec.nodes), find_room()):
+        print(f"podwire: {lack}", file=sys.stderr, flush=True)
     directory = ClusterDirectory(spec.name)
     keeping: Keeping | None = None
     try:
@@ -186,7 +191,7 @@ def run_cluster(
         end = supervise(
             plan,
             directory,
-            on_progress=progress.step,
+            on_progress=lambda step: progress.step(*step),
             on_up=on_up,
             on_down=going_down.set,
             lifetime=lifetime,
@@ -274,27 +279,6 @@ def name_file_in_errors(path: str | None) -> Iterator[None]:
         if path is None:
             raise
         raise UsageError(f"{path}: {error}") from None
-
-
-class Progress:
-    """A progress bar on stderr, if that is a terminal."""
-
-    def __init__(self) -> None:
-        self._live = sys.stderr.isatty()
-
-    def step(self, role: str, ready: int, total: int) -> None:
-        """Show that ``role`` became ready, and with it ``ready`` of ``total`` roles."""
-        if self._live:
-            width = 30
-            filled = width * ready // total
-            bar = "█" * filled + "░" * (width - filled)
-            print(f"\r\x1b[K{bar} {ready}/{total} {role}", end="", file=sys.stderr, flush=True)
-
-    def finish(self) -> None:
-        """Clear the line."""
-        if self._live:
-            print("\r\x1b[K", end="", file=sys.stderr, flush=True)
-            self._live = False
 
 
 def _next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
@@ -391,7 +375,7 @@ def _supervise_here(
         end = supervise(
             plan,
             directory,
-            on_progress=lambda role, ready, total: None,
+            on_progress=lambda step: None,
             on_up=on_up,
             lifetime=lifetime,
             keeping=keeping,
@@ -431,8 +415,8 @@ def _wait_until_up(
     """Read the supervisor's messages, JSON lines, until the cluster is up or has failed."""
     for line in lines:
         message: dict[str, Any] = json.loads(line)
-        if "role" in message:
-            progress.step(message["role"], message["ready"], message["total"])
+        if "step" in message:
+            progress.step(*message["step"])
         elif "up" in message:
             progress.finish()
             took_s = time.monotonic() - started_at
@@ -462,8 +446,8 @@ def _supervisor_process(
         with contextlib.suppress(OSError):
             terminal.sendall(json.dumps(message).encode() + b"\n")
 
-    def on_progress(role: str, ready: int, total: int) -> None:
-        send({"role": role, "ready": ready, "total": total})
+    def on_progress(step: Step) -> None:
+        send({"step": step})
 
     def on_up(_: dict[str, Any]) -> None:
         send({"up": True})

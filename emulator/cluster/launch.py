@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.request import Request
     from podwire.emulator.cluster.resuming import Keeping
     from podwire.emulator.cluster.spec import ClusterSpec
+    from podwire.emulator.cluster.starting import Step
     from podwire.etcd.core.access import EtcdAccess
 
 # An external etcd answers in milliseconds, or within a second from the other side of the world.
@@ -144,7 +145,7 @@ def supervise(
     plan: ClusterPlan,
     directory: ClusterDirectory,
     *,
-    on_progress: Callable[[str, int, int], None],
+    on_progress: Callable[[Step], None],
     on_up: Callable[[dict[str, Any]], None],
     lifetime: Lifetime,
     on_down: Callable[[], None] = lambda: None,
@@ -248,7 +249,7 @@ async def _supervise(
     directory: ClusterDirectory,
     channel: socket.socket,
     credentials: Callable[[], Awaitable[None]],
-    on_progress: Callable[[str, int, int], None],
+    on_progress: Callable[[Step], None],
     on_up: Callable[[dict[str, Any]], None],
     on_down: Callable[[], None],
     lifetime: Lifetime,

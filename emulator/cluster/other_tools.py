@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any, Final
 import yaml
 
 from podwire.emulator.addr import Prefix, format_ip
+from podwire.emulator.cluster.default_networks import DEFAULT_NODE_NETWORK, FIRST_NODE_OFFSET
 from podwire.emulator.cluster.plan import API_PORT
-from podwire.emulator.cluster.spec import DEFAULT_NODE_NETWORK, FIRST_NODE_OFFSET, MAX_NODES
+from podwire.emulator.cluster.spec import MAX_NODES
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime.yamltext import load_yaml
 

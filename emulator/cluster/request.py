@@ -47,7 +47,7 @@ class Request(NamedTuple):
         return load_spec(
             self.text,
             name=self.name,
-            nodes=list(self.changed_nodes) or self.nodes,
+            nodes=self.nodes,
             network=self.network,
             pod_cidr=self.pod_cidr,
             etcd_endpoints=self.etcd_endpoints,
@@ -57,6 +57,7 @@ class Request(NamedTuple):
             era=self.era,
             rbac=self.rbac,
             control_traffic=self.control_traffic,
+            changed_nodes=self.changed_nodes,
         )
 
 

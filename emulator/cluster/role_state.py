@@ -29,6 +29,8 @@ class RoleState:
     repeated_exits: int = 0
     backoff_s: float = RESTART_FIRST_S
     started_at: float = 0.0
+    # A node of a crowd that has not read the others yet.
+    gathers: bool = False
     # It was removed from the cluster: its end is expected.
     is_leaving: bool = False
     # For the zygote, if it is a machine that no plan has.

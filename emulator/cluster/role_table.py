@@ -10,6 +10,7 @@ left for each of them is what has its addresses and credentials.
 from __future__ import annotations
 
 import functools
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -107,6 +108,7 @@ class RoleTable:
         is_open = self._plan.spec.is_open
 
         async def run_guarded(env: RoleEnv) -> None:
+            env = replace(env, gathers=child.gathers)
             await role(env.guarded_as(is_open=is_open, option="podwire up --open"))
 
         return run_role(

@@ -218,7 +218,11 @@ def nodes_niceness(nodes: int, processors: int) -> int:
 
 
 async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
-    os.nice(niceness)
+    if niceness:
+        os.nice(niceness)
+        # It does not take the processor from a server that wakes it.
+        with contextlib.suppress(OSError):
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     gc.set_threshold(*COLLECTIONS)
     collecting = asyncio.create_task(collect_when_idle(), name="node.garbage")
     try:

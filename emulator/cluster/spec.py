@@ -43,6 +43,11 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents import networks
 from podwire.emulator.addr import Prefix, format_ip
 from podwire.emulator.cluster.balancer_pool import read_pool
+from podwire.emulator.cluster.default_networks import (
+    FIRST_NODE_OFFSET,
+    default_node_network,
+    with_default_pod_cidr,
+)
 from podwire.emulator.cluster.external_dns import read_external_dns
 from podwire.emulator.cluster.fields import Fields, type_name
 from podwire.emulator.cluster.node_fields import (
@@ -58,7 +63,7 @@ from podwire.emulator.errors import UsageError
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.node.core.published import PublishedPort
@@ -67,9 +72,6 @@ if TYPE_CHECKING:
 API_VERSION: Final = "podwire.dev/v1alpha1"
 
 DEFAULT_NODE_COUNT: Final = 3
-# Tutorial 1's machines: etcd e1 .51, controller c1 .101, workers from .201 (w1) upwards.
-DEFAULT_NODE_NETWORK: Final = "172.17.4.0/22"
-FIRST_NODE_OFFSET: Final = 201
 # Each node is a process with about 10 MB and a few file descriptors.  On a laptop, a larger number
 # is most likely a typing error.
 MAX_NODES: Final = 1000
@@ -193,9 +195,11 @@ def load_spec(
     era: str | None = None,
     rbac: bool = False,
     control_traffic: str | None = None,
+    changed_nodes: Sequence[Mapping[str, Any]] = (),
 ) -> ClusterSpec:
     """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
 
+    ``changed_nodes`` are all nodes after some were added or removed; the networks stay the same.
     Raises UsageError with the field's path.
     """
     document = _document(text) if text else {}
@@ -209,10 +213,12 @@ def load_spec(
     name_in_file = top.text("name", "podwire")
     cluster_name = name or name_in_file
     check_cluster_name(cluster_name)
-    network_spec = _network(top.get("network", {}), network, pod_cidr)
+    listed = top.get("nodes", DEFAULT_NODE_COUNT)
+    asked = listed if nodes is None else nodes
+    network_spec = _network(top.get("network", {}), network, pod_cidr, asked)
     service_cidr = top.prefix("serviceCIDR", "10.3.0.0/16")
     node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
-    node_network = node_net.prefix("cidr", DEFAULT_NODE_NETWORK)
+    node_network = node_net.prefix("cidr", default_node_network(asked))
     gateway = node_net.ip("gateway", node_network.network + 1)
     node_net.refuse_unknown()
     control_plane = Fields(top.get("controlPlane", {}), "controlPlane")
@@ -244,8 +250,7 @@ def load_spec(
     images.refuse_unknown()
     era = era or era_in_file
     proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era)
-    listed = top.get("nodes", DEFAULT_NODE_COUNT)
-    node_specs = _nodes(listed if nodes is None else nodes, node_network, gateway)
+    node_specs = _nodes(list(changed_nodes) or asked, node_network, gateway)
     machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
     pool = read_pool(top, node_network, machines, by_default=era == "modern")
     top.refuse_unknown()
@@ -358,7 +363,9 @@ def check_node_name(name: str, where: str) -> None:
         raise UsageError(f"{where}: {name!r} is the name of another process; choose another")
 
 
-def _network(value: object, type_override: str | None, cidr_override: str | None) -> Network:
+def _network(
+    value: object, type_override: str | None, cidr_override: str | None, nodes: object
+) -> Network:
     """Read ``network``, a name or a mapping; options of the command line override its fields."""
     fields = Fields({"type": value} if isinstance(value, str) else value, "network")
     in_file = fields.text("type", networks.DEFAULT)
@@ -369,7 +376,10 @@ def _network(value: object, type_override: str | None, cidr_override: str | None
             pod_cidr = Prefix.parse(cidr_override)
         except UsageError as error:
             raise UsageError(f"--pod-cidr: {error}") from None
-    network = kind.read(fields, pod_cidr)
+    if cidr_override is None and "podCIDR" not in fields:
+        network = with_default_pod_cidr(kind, fields, nodes)
+    else:
+        network = kind.read(fields, pod_cidr)
     fields.refuse_unknown()
     return network
 

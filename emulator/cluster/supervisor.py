@@ -33,6 +33,7 @@ from podwire.emulator.cluster.resuming import End
 from podwire.emulator.cluster.role_state import RESTART_FIRST_S, RoleState
 from podwire.emulator.cluster.slowness import slow_down
 from podwire.emulator.cluster.spec import ROLES
+from podwire.emulator.cluster.starting import Start
 from podwire.emulator.cluster.status_document import status_document
 from podwire.emulator.cluster.watched_process import has_ended, how_ended
 from podwire.emulator.cluster.zygote import MAX_MESSAGE_BYTES
@@ -45,12 +46,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.plan import ClusterPlan
+    from podwire.emulator.cluster.starting import Step
 
 RESTART_MAX_S: Final = 10.0
 # The backoff is reset for a role that ran this long.
 STABLE_AFTER_S: Final = 10.0
-# From the first fork to all roles ready; a laptop needs about 1 s for 3 nodes, 10 s for 100.
-START_TIMEOUT_S: Final = 120.0
 # If a role crashes this often with the same error while the cluster starts, the start fails at once
 # and not only after the timeout: there is a bug, most likely in a new pod network or image.
 MAX_SAME_CRASHES: Final = 5
@@ -69,7 +69,7 @@ class Supervisor:
         plan: ClusterPlan,
         channel: socket.socket,
         log: logging.Logger,
-        on_progress: Callable[[str, int, int], None],
+        on_progress: Callable[[Step], None],
         lifetime: Lifetime | None = None,
         credentials: Callable[[], Awaitable[None]] | None = None,
         *,
@@ -77,18 +77,16 @@ class Supervisor:
     ) -> None:
         """``channel`` is the one of ``start_zygote``.
 
-        ``on_progress(role, ready, total)`` is called when a role becomes ready.  ``lifetime`` is
-        only shown in the status; the caller checks it and calls ``stop``.  ``credentials`` returns
-        when the files are there that all roles but etcd need.  ``listener`` is the API server's,
-        where clients wait for it to come back.
+        ``on_progress`` is called while the cluster starts: when a role becomes ready, and now and
+        then.  ``lifetime`` is only shown in the status; the caller checks it and calls ``stop``.
+        ``credentials`` returns when the files are there that all roles but etcd need.  ``listener``
+        is the API server's, where clients wait for it to come back.
         """
         self._listener = listener
-        self._credentials = credentials
         # The zygote's plan is the first one.
         self.plan = self._first_plan = plan
         self._channel = channel
         self._log = log
-        self._on_progress = on_progress
         self._lifetime = lifetime or Lifetime()
         names = ["etcd"] if plan.embedded_etcd else []
         names += ["controlplane", *(node.spec.name for node in plan.nodes)]
@@ -96,6 +94,15 @@ class Supervisor:
         self._changed = asyncio.Event()
         self._stopping = asyncio.Event()
         self._up = False
+        self._start = Start(
+            plan,
+            self.roles,
+            on_progress,
+            credentials,
+            spawn=self.spawn,
+            until=self._until,
+            wake=self._changed.set,
+        )
         # Why it ends; the first reason counts, unless the user takes it down meanwhile.
         self.end: End | None = None
         self._failure: str | None = None
@@ -133,8 +140,7 @@ class Supervisor:
         )
         try:
             await server.start_unix(str(self.plan.socket("supervisor")))
-            async with asyncio.timeout(START_TIMEOUT_S):
-                await self._start_all()
+            await self._start.run()
             if not self._stopping.is_set():
                 self._up = True
                 self._lifetime.begin()
@@ -142,8 +148,6 @@ class Supervisor:
             await self._stopping.wait()
             if self._failure is not None:
                 raise PodwireError(f"{self._failure}; the cluster is down")
-        except TimeoutError:
-            raise PodwireError(self._timeout_message()) from None
         finally:
             on_down()
             await self._stop_all()
@@ -169,23 +173,9 @@ class Supervisor:
         self._log.error("%s", failure)
         self.stop(End.FAILURE)
 
-    async def _start_all(self) -> None:
-        # etcd first: all others need it at once, and it is ready in milliseconds.
-        if "etcd" in self.roles:
-            self.spawn(self.roles["etcd"])
-        if self._credentials is not None:
-            await self._credentials()
-        if "etcd" in self.roles:
-            await self._until_ready(["etcd"])
-        if self._stopping.is_set():
-            return
-        rest = [name for name in self.roles if name != "etcd"]
-        for name in rest:
-            self.spawn(self.roles[name])
-        await self._until_ready(rest)
-
-    async def _until_ready(self, names: list[str]) -> None:
-        while not self._stopping.is_set() and not all(self.roles[name].ready for name in names):
+    async def _until(self, is_met: Callable[[], bool]) -> bool:
+        """Wait for a step of the start; False if the cluster stops.  Raises what makes it fail."""
+        while not (self._stopping.is_set() or is_met()):
             if self._failure is not None:
                 raise UsageError(self._failure)
             if self._broken is not None:
@@ -194,15 +184,7 @@ class Supervisor:
                 raise PodwireError(self._crash_loop)
             self._changed.clear()
             await self._changed.wait()
-
-    def _timeout_message(self) -> str:
-        """The roles that are not ready, and the last line in the log of the first of them."""
-        late = [state.role for state in self.roles.values() if not state.ready]
-        lines = ""
-        with contextlib.suppress(OSError):
-            lines = self.plan.log(late[0]).read_text(errors="replace").strip()
-        last = f"; last log line of {late[0]}: {lines.splitlines()[-1]}" if lines else ""
-        return f"not ready within {START_TIMEOUT_S:.0f} s: {', '.join(late)}{last}"
+        return not self._stopping.is_set()
 
     def spawn(self, state: RoleState) -> None:
         """Have the zygote start a role's process."""
@@ -223,6 +205,8 @@ class Supervisor:
             state.started_at = time.monotonic()
             log = str(self.plan.log(state.role))
             request: dict[str, Any] = {"spawn": state.role, "log": log}
+            if state.gathers and self._start.is_gathering:
+                request["gathers"] = True
             if state.node is not None:
                 request["node"] = state.node
             elif state.role not in ROLES:
@@ -258,8 +242,7 @@ class Supervisor:
             case {"ready": role, "pid": pid, "info": info}:
                 state = self.roles[role]
                 state.pid, state.ready, state.info = pid, True, info
-                ready = sum(other.ready for other in self.roles.values())
-                self._on_progress(role, ready, len(self.roles))
+                self._start.got_further(role)
             case {"failed": role, "error": error}:
                 self.roles[role].error = error
             case {"exited": role, "status": status}:

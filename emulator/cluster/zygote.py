@@ -5,7 +5,8 @@ must not have threads, event loops or open connections, so it is a simple blocki
 supervisor exchange msgpack messages over a pair of SOCK_SEQPACKET sockets:
 
     supervisor → zygote   {"spawn": role, "log": path}     and "node" for one that was added,
-                                                           "changes" if nodes have joined or left
+                                                           "changes" if nodes have joined or left,
+                                                           "gathers" for one of a crowd
     zygote → supervisor   {"spawned": role, "pid"}         {"exited": role, "pid", "status"}
                           {"broken": error, "usage"}       if no cluster can start
     child → supervisor    {"ready": role, "pid", "info"}   {"failed": role, "pid", "error"}
@@ -59,7 +60,7 @@ ORPHAN_GRACE_S: Final = 3.0
 class Child:
     """A forked role's name, lifeline, log file and connection to the supervisor."""
 
-    __slots__ = ("_channel", "changes", "lifeline", "log", "node", "role")
+    __slots__ = ("_channel", "changes", "gathers", "lifeline", "log", "node", "role")
 
     def __init__(
         self,
@@ -69,12 +70,16 @@ class Child:
         log: str,
         node: Mapping[str, Any] | None = None,
         changes: Mapping[str, Any] | None = None,
+        *,
+        gathers: bool = False,
     ) -> None:
         """``lifeline`` is a file descriptor that becomes readable when the parent is gone.
 
         ``node`` describes a machine that was added after the zygote's start, ``changes`` the nodes
-        that have joined and left since then (``membership.changes``).
+        that have joined and left since then (``membership.changes``).  For ``gathers`` see
+        ``starting.py``.
         """
+        self.gathers = gathers
         self.node = node
         self.changes = changes
         self.role = role
@@ -227,20 +232,15 @@ class _Zygote:
             signal.set_wakeup_fd(-1)
             for descriptor in (*wake, self._lifeline_write):
                 os.close(descriptor)
-            self._run_role(role, request["log"], request.get("node"), request.get("changes"))
+            self._run_role(role, request)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
         self._children[pid] = role
         self._send({"spawned": role, "pid": pid})
         if role in self._steps:
             self._prepare(step + 1)
 
-    def _run_role(
-        self,
-        role: str,
-        log_path: str,
-        node: Mapping[str, Any] | None,
-        changes: Mapping[str, Any] | None,
-    ) -> NoReturn:
+    def _run_role(self, role: str, request: Mapping[str, Any]) -> NoReturn:
+        log_path = request["log"]
         status = 1
         try:
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -260,7 +260,15 @@ class _Zygote:
             os.close(null)
             os.close(log)
             _name_process(f"podwire {role}")
-            child = Child(role, self._channel, self._lifeline_read, log_path, node, changes)
+            child = Child(
+                role,
+                self._channel,
+                self._lifeline_read,
+                log_path,
+                request.get("node"),
+                request.get("changes"),
+                gathers="gathers" in request,
+            )
             try:
                 status = self._run_child(child)
             except Exception as error:

@@ -42,6 +42,8 @@ class RoleEnv:
     notices: Notices = field(default_factory=Notices)
     # Servers without credentials listen with it.
     guard: Guard = field(default_factory=Guard)
+    # A node starts with many others, and is told when they are there: see ``node/gathering.py``.
+    gathers: bool = False
 
     def ready(self, info: str = "") -> None:
         """Report that clients can use this role; ``info`` is for the log."""

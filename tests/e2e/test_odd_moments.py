@@ -211,7 +211,8 @@ def test_too_few_processes_are_told_at_once(processes: int) -> None:
         done = podwire.run([*argv, "--nodes", "2", "--detach"], check=False, timeout_s=2 * ANSWER_S)
         assert done.code in (1, 2), done
         assert "cannot fork: Resource temporarily unavailable" in done.err
-        assert done.err.count("\n") == 1
+        warning, _ = done.err.splitlines()
+        assert f"2 nodes take about 6 processes ({processes} are allowed)" in warning
         assert not (podwire.home / podwire.name).exists()
 
 

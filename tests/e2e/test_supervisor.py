@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.plan import ClusterPlan
     from podwire.emulator.cluster.role_state import RoleState
+    from podwire.emulator.cluster.starting import Step
     from podwire.emulator.cluster.zygote import Child, Preparations
     from podwire.emulator.runtime.role import RoleEnv
 
@@ -87,10 +88,10 @@ def supervise(
     story: Callable[[Supervisor], object] | None,
     preparations: Preparations | None = None,
     credentials: Callable[[], Awaitable[None]] | None = None,
-) -> list[str]:
+) -> list[Step]:
     plan = plan_in(tmp_path)
     channel, zygote = start_zygote(run_child, preparations=preparations)
-    progress: list[str] = []
+    progress: list[Step] = []
 
     async def main() -> None:
         up = asyncio.Event()
@@ -98,7 +99,7 @@ def supervise(
             plan,
             channel,
             logging.getLogger("test"),
-            lambda role, *_: progress.append(role),
+            progress.append,
             credentials=credentials,
         )
         async with asyncio.TaskGroup() as group:
@@ -129,8 +130,8 @@ def test_all_roles_start_etcd_first_and_end_when_stopped(tmp_path: Path) -> None
         assert all(map(alive, pids))
 
     progress = supervise(tmp_path, idle_child, story)
-    assert progress[0] == "etcd"
-    assert sorted(progress[1:]) == ["controlplane", "node-0", "node-1"]
+    assert progress[0] == (0, 2, "controlplane and 2 more")
+    assert progress[-1] == (2, 2, "")
     assert not any(map(alive, pids))
     assert list((tmp_path / "run").iterdir()) == []
 

@@ -7,7 +7,6 @@ one is written (flannel, pkg/subnet/subnet.go and pkg/backend/vxlan).
 
 from __future__ import annotations
 
-import functools
 import ipaddress
 import json
 import re
@@ -21,9 +20,13 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.config import Profile
 
 _KEY: Final = re.compile(r"(\d+\.\d+\.\d+\.\d+)-(\d+)(?:&([a-f\d:]+)-(\d+))?")
-# Values cached, as every change makes flanneld parse all leases again; with more nodes it is
-# slower.
-MAX_CACHED: Final = 1024
+# What flannel itself writes.  Each node reads that of each other one, and as JSON it takes five
+# times as long.
+_USUAL_DATA: Final = re.compile(r'\{"VNI":([1-9][0-9]{0,7}),"VtepMAC":"([0-9a-f:]{17})"\}')
+_USUAL_VALUE: Final = re.compile(
+    rb'\{"PublicIP":"([0-9.]{7,15})","PublicIPv6":null,"BackendType":"vxlan","BackendData":(%b)\}'
+    % _USUAL_DATA.pattern.encode()
+)
 # Far more than the data of any backend; longer values are not leases.
 MAX_VALUE_BYTES: Final = 16 * 1024
 
@@ -85,7 +88,9 @@ def parse_key(text: str) -> LeaseKey | None:
         return None
     address, length, address6, length6 = match.groups()
     try:
-        subnet = Prefix.parse(f"{address}/{length}", strict=False)
+        if not length.isascii() or int(length) > 32:
+            return None
+        subnet = Prefix.of(parse_ip(address), int(length))
         ipv6 = ""
         if address6 is not None:
             ipv6 = str(ipaddress.IPv6Network(f"{address6}/{length6}", strict=False))
@@ -114,14 +119,13 @@ def format_vxlan_data(vni: int, mac: bytes, profile: Profile = "modern") -> str:
 
 def parse_value(data: bytes) -> LeaseAttrs:
     """Parse a lease's value of any version; raises WireError."""
+    if usual := _USUAL_VALUE.fullmatch(data):
+        return LeaseAttrs(_public_ip(usual[1].decode()), "vxlan", usual[2].decode())
     fields = _object(data, "lease value")
     public_ip = fields.get("publicip")
     if not isinstance(public_ip, str):
         raise WireError("lease value has no PublicIP")
-    try:
-        address = parse_ip(public_ip)
-    except UsageError as error:
-        raise WireError(f"PublicIP of a lease: {error}") from None
+    address = _public_ip(public_ip)
     kind = fields.get("backendtype") or ""
     if not isinstance(kind, str):
         raise WireError("BackendType of a lease is not a string")
@@ -130,10 +134,20 @@ def parse_value(data: bytes) -> LeaseAttrs:
     return LeaseAttrs(address, kind, text)
 
 
-@functools.lru_cache(maxsize=MAX_CACHED)
+def _public_ip(text: str) -> int:
+    try:
+        return parse_ip(text)
+    except UsageError as error:
+        raise WireError(f"PublicIP of a lease: {error}") from None
+
+
 def parse_vxlan_data(text: str) -> VxlanData:
     """Read BackendData of a vxlan lease; raises WireError."""
-    fields = _object(text.encode(), "BackendData of a vxlan lease")
+    fields: dict[str, Any]
+    if usual := _USUAL_DATA.fullmatch(text):
+        fields = {"vni": int(usual[1]), "vtepmac": usual[2]}
+    else:
+        fields = _object(text.encode(), "BackendData of a vxlan lease")
     mac, vni = fields.get("vtepmac"), fields.get("vni", 0)
     if not isinstance(mac, str) or not isinstance(vni, int):
         raise WireError("BackendData of a vxlan lease has no VtepMAC")

@@ -82,6 +82,7 @@ class FlannelNetwork(NodeNetwork):
             profile=config.profile,
             vxlan_source_ports=self._machine.vxlan_source_ports,
             servers=self._machine.servers,
+            reading_nodes=self._machine.reading_nodes,
         )
         while True:
             try:

@@ -1,0 +1,35 @@
+"""More nodes than start at a time: they learn of each other before the prompt is back."""
+
+from __future__ import annotations
+
+import os
+import signal
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.cluster.starting import AT_ONCE
+from tests.support.harness import Podwire, wait_for
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+NODES = AT_ONCE + 2
+
+
+def test_a_crowd_has_every_route_and_a_node_that_starts_again_waits_for_nobody(home: Path) -> None:
+    podwire = Podwire(home, f"cr{os.getpid()}")
+    podwire.podwire("up", f"--nodes={NODES}", "--detach", "--fresh", "--with-parent")
+    try:
+
+        def routes(node: str) -> int:
+            return podwire.node(node, "ip", "route", check=False).out.count("flannel.1 onlink")
+
+        assert [routes(f"node-{number}") for number in (NODES - 1, 0)] == [NODES - 1] * 2
+        podwire.node("node-0", "ping", "-c1", podwire.status()["nodes"][-1]["ip"])
+        os.kill(podwire.status()["nodes"][0]["pid"], signal.SIGKILL)
+        wait_for("it is back", lambda: podwire.status()["nodes"][0]["restarts"] == 1)
+        wait_for("it has its routes", lambda: routes("node-0") == NODES - 1)
+    finally:
+        podwire.podwire("down")

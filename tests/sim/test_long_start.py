@@ -1,0 +1,79 @@
+"""A start goes on while nodes still come, and says what it waits for."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.cluster import starting
+from podwire.emulator.cluster.plan import make_plan
+from podwire.emulator.cluster.spec import load_spec
+from podwire.emulator.cluster.supervisor import Supervisor
+from podwire.emulator.errors import PodwireError
+from podwire.emulator.sim.world import simulate
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from podwire.emulator.sim.world import World
+
+SERVERS = ("etcd", "controlplane")
+
+
+class Node:
+    """The control socket of a node whose network is late."""
+
+    def __init__(self, path: str) -> None:
+        self._is_there = "node-" in path
+
+    async def __aenter__(self) -> Node:
+        if not self._is_there:
+            raise FileNotFoundError
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        pass
+
+    async def call(self, method: str) -> dict[str, list[str]]:
+        return {"status": {"waiting_for": ["flanneld", "kubelet"]}}[method]
+
+
+def start(folder: Path, roles: tuple[str, ...], steps: list[starting.Step]) -> float:
+    """Let roles of three nodes become ready, one in 100 s; returns how long the start took."""
+
+    async def story(world: World) -> float:
+        ours, zygote = socket.socketpair()
+        with ours, zygote:
+            plan = make_plan(load_spec(None), folder, 77)
+            supervisor = Supervisor(plan, ours, logging.getLogger("test"), steps.append)
+            for number, role in enumerate(roles, 1):
+                ready = {"ready": role, "pid": 0, "info": ""}
+                world.loop.call_later(100 * number, supervisor._handle, ready)
+            await supervisor._start.run()
+        await asyncio.sleep(0)
+        return world.loop.time()
+
+    return simulate(story)
+
+
+@pytest.fixture(autouse=True)
+def _nodes_answer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(starting, "ControlClient", Node)
+
+
+def test_it_lasts_as_long_as_roles_come(tmp_path: Path) -> None:
+    steps: list[starting.Step] = []
+    took_s = start(tmp_path, (*SERVERS, "node-1", "node-0", "node-2"), steps)
+    assert took_s == pytest.approx(500)
+    assert (0, 3, "controlplane and 3 more") in steps
+    assert (1, 3, "node-0 (flanneld, kubelet) and 1 more") in steps
+
+
+def test_a_role_that_comes_again_and_again_does_not_prolong_it(tmp_path: Path) -> None:
+    steps: list[starting.Step] = []
+    with pytest.raises(PodwireError, match=r"^not ready within 120 s: node-1, node-2$"):
+        start(tmp_path, (*SERVERS, "node-0", "node-0", "node-1", "node-2"), steps)

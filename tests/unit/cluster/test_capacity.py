@@ -1,0 +1,48 @@
+"""What a cluster takes, beside what the machine has."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.capacity import Room, find_room, shortage
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def machine(root: Path, files: dict[str, str]) -> Path:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+    return root
+
+
+def test_nothing_is_said_of_a_cluster_that_fits() -> None:
+    assert shortage(100, Room(4_000_000_000, 104)) is None
+    assert shortage(1000, Room(None, None)) is None
+
+
+def test_one_line_says_what_it_takes_and_what_there_is() -> None:
+    assert shortage(1000, Room(8_000_000_000, 512)) == (
+        "1000 nodes take about 16.15 GB of memory (8.00 GB are free) and 1004 processes "
+        "(512 are allowed); starting all the same"
+    )
+
+
+def test_the_tightest_control_group_counts(tmp_path: Path) -> None:
+    files = {
+        "proc/meminfo": "MemTotal: 16000000 kB\nMemAvailable: 8000000 kB\n",
+        "proc/self/cgroup": "0::/user/job\n",
+        "sys/fs/cgroup/user/memory.max": "2000000000\n",
+        "sys/fs/cgroup/user/memory.stat": "anon 500000000\nfile 1400000000\n",
+        "sys/fs/cgroup/user/job/memory.max": "max\n",
+        "sys/fs/cgroup/user/job/pids.max": "100\n",
+        "sys/fs/cgroup/user/job/pids.current": "7\n",
+    }
+    assert find_room(machine(tmp_path, files)) == Room(1_500_000_000, 93)
+
+
+def test_without_groups_the_machine_counts(tmp_path: Path) -> None:
+    assert find_room(tmp_path).memory_bytes is None
+    machine(tmp_path, {"proc/meminfo": "MemAvailable: 1000 kB\n"})
+    assert find_room(tmp_path).memory_bytes == 1_024_000
