@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 
 # An answer takes milliseconds, but some seconds if there are more busy processes than cores.
 ANSWER_TIMEOUT_S: Final = 4.0
+# What a client of gRPC begins with: the preface and empty SETTINGS (RFC 9113 section 3.4).  For
+# /health etcd would import a web server, half a second and 15 MB.
+_HTTP2_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 # What is copied from a node's answer.
 _NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_services")
 
@@ -42,16 +45,17 @@ async def _probe(role: dict[str, Any]) -> dict[str, Any] | None:
                 async with ControlClient(role["control"]) as client:
                     answer = await client.call("status")
             elif "server" in role:
-                await _get(f"{role['server']}/livez")
+                host = urlsplit(role["server"]).netloc
+                await _ask(role["server"], f"GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
             else:
-                await _get(f"{role['endpoints'][0]}/health")
+                await _ask(role["endpoints"][0], _HTTP2_GREETING)
     except (PodwireError, OSError):
         return None
     return answer
 
 
-async def _get(url: str) -> None:
-    """Return when the server has answered, with whatever status code."""
+async def _ask(url: str, question: bytes) -> None:
+    """Return when the server has answered, with whatever."""
     parts = urlsplit(url)
     context = None
     if parts.scheme == "https":
@@ -61,8 +65,8 @@ async def _get(url: str) -> None:
         context.verify_mode = ssl.CERT_NONE
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=context)
     try:
-        writer.write(f"GET {parts.path} HTTP/1.1\r\nHost: {parts.netloc}\r\n\r\n".encode())
-        if not await reader.readline():
+        writer.write(question)
+        if not await reader.read(1):
             raise ConnectionResetError
     finally:
         writer.close()
