@@ -36,6 +36,8 @@ if TYPE_CHECKING:
 WORK_SLICE_S = 0.003
 # Pause between slices of a snapshot (about a millisecond each), for other requests.
 SNAPSHOT_PAUSE_S = 0.001
+# A shorter log is not worth a snapshot, not even after a compaction.
+MIN_LOG_BYTES = 256 * 1024
 
 
 class Caller(Protocol):
@@ -75,7 +77,7 @@ class _Compaction:
             if loop.time() >= slice_end_s:
                 return True
         member.end_work(self)
-        trim()
+        member.give_room_back()
         return False
 
 
@@ -218,6 +220,14 @@ class Member:
             to_flush[caller] = None
         for caller in to_flush:
             caller.flush()
+
+    def give_room_back(self) -> None:
+        """A compaction has ended: free the memory of the history, and the log that has it."""
+        trim()
+        storage = self.storage
+        # A snapshot costs as much as the log that it replaces, at most.
+        if storage is not None and storage.log_bytes > max(MIN_LOG_BYTES, storage.snapshot_size):
+            self._snapshot_wanted.set()
 
     def _after_append(self, storage: Storage) -> None:
         count = self.config.snapshot_count

@@ -27,13 +27,14 @@ DEFAULT_DAYS = 1.0
 FIRST_DAYS = 1 / 24
 LEAST_STEP_DAYS = 0.5
 # Before each measurement the cluster rests for 12 seconds.
-STEPS = 12
+STEPS = 6
 
 
 def line(days: float, took_s: float, size: Size) -> str:
     """One measurement as a line of a table."""
     parts = [f"{role} {kib / 1024:.1f}" for role, kib in size.memory.items()]
-    return f"{days:5.2f} days, {took_s:6.0f} s: MiB {', '.join(parts)}; disk {size.disk / 1024:.1f}"
+    disk = f"disk {size.disk / 1024:.2f}, and logs {size.logs / 1024:.1f}"
+    return f"{days:5.2f} days, {took_s:6.0f} s: MiB {', '.join(parts)}; {disk}"
 
 
 async def run(podwire: Podwire, days: float) -> None:
@@ -53,7 +54,9 @@ async def run(podwire: Podwire, days: float) -> None:
         print(line(lived, time.monotonic() - began_at, size), flush=True)
     assert first is not None
     grown = [f"{role} {kib / first.memory[role]:.2f}" for role, kib in size.memory.items()]
-    print(f"memory, of that after the first hour: {', '.join(grown)}")
+    whole = sum(size.memory.values()) / sum(first.memory.values())
+    print(f"memory, of that after the first hour: {whole:.3f} ({', '.join(grown)})")
+    print(f"disk without logs: {size.disk / first.disk:.2f}")
 
 
 def main() -> None:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.etcd_role import SNAPSHOT_BYTES
 from tests.support.cluster_months import Months, Size, measure, start_apart
 from tests.support.harness import Podwire
 
@@ -30,7 +29,6 @@ def podwire(tmp_path: Path) -> Iterator[Podwire]:
 
 
 @pytest.mark.slow
-@pytest.mark.thorough
 def test_many_changes_leave_memory_and_disk_as_they_were(podwire: Podwire) -> None:
     months = Months(podwire, TEXT_BYTES)
 
@@ -43,6 +41,6 @@ def test_many_changes_leave_memory_and_disk_as_they_were(podwire: Podwire) -> No
     first, last = asyncio.run(live())
     for role, kib in last.memory.items():
         assert kib < 1.1 * first.memory[role], (first, last)
-    # etcd's log and snapshot; all changes were 67 MB.
-    assert last.disk * 1024 < 1.5 * SNAPSHOT_BYTES, last
+    # All changes were 67 MB; the log may have up to a snapshot's size, and room for more.
+    assert last.disk < 2.5 * first.disk, (first, last)
     assert all(node["restarts"] == 0 for node in podwire.status()["nodes"])

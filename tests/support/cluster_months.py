@@ -51,10 +51,11 @@ LOOK_EVERY_S: Final = 0.1
 
 
 class Size(NamedTuple):
-    """KiB of memory (PSS) of each process, and of the cluster's folder on disk."""
+    """KiB of memory (PSS) of each process, of the cluster's folder without logs, and of these."""
 
     memory: Mapping[str, int]
     disk: int
+    logs: int
 
 
 def start_apart(podwire: Podwire) -> None:
@@ -68,7 +69,9 @@ def measure(status: Mapping[str, Any]) -> Size:
     roles = {role: status[role]["pid"] for role in ("supervisor", "etcd", "controlplane")}
     roles |= {node["name"]: node["pid"] for node in status["nodes"]}
     memory = {role: _pss_kib(pid) for role, pid in roles.items()}
-    return Size(memory, _disk_kib(Path(status["directory"])))
+    folder = Path(status["directory"])
+    logs = _disk_kib(folder / "logs")
+    return Size(memory, _disk_kib(folder) - logs, logs)
 
 
 def _pss_kib(pid: int) -> int:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import errno
 import os
 from typing import TYPE_CHECKING
@@ -393,3 +395,24 @@ def test_a_sync_of_a_small_write_writes_little_to_the_disk(tmp_path: Path) -> No
         _put(storage, engine, b"a", b"%d" % number)
     assert _disk_bytes() - before < 50 * 64 * 1024
     storage.close()
+
+
+@pytest.mark.slow
+async def test_a_compaction_gives_the_disk_back(tmp_path: Path) -> None:
+    def used() -> int:
+        sizes = []
+        for path in tmp_path.rglob("*.*"):
+            with contextlib.suppress(FileNotFoundError):
+                sizes.append(path.stat().st_size)
+        return sum(sizes)
+
+    async with disk_etcd(tmp_path) as server, EtcdClient([server.endpoint]) as client:
+        for number in range(40):
+            await client.put(b"key", bytes([number]) * 100_000)
+        assert used() > 4_000_000
+        await client.compact((await client.status()).revision)
+        async with asyncio.timeout(10):
+            while used() > 1_300_000:
+                await asyncio.sleep(0.01)
+    async with disk_etcd(tmp_path) as server, EtcdClient([server.endpoint]) as client:
+        assert (await client.get(b"key")).kvs[0].value == bytes([39]) * 100_000
