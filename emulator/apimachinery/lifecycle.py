@@ -55,7 +55,9 @@ def prepare_create(
     strategy = resource.strategy
     meta = sub(obj, "metadata")
     drop_nulls(meta if strategy.has_schema or strategy.keeps_nulls else obj)
-    if meta.get("resourceVersion"):
+    # Upstream's store drops what is no revision, such as "v1" in tests of clients.
+    version = str(meta.pop("resourceVersion", ""))
+    if version.isascii() and version.isdigit() and version.strip("0"):
         raise errors.bad_request("resourceVersion should not be set on objects to be created")
     for key in _SERVER_OWNED:
         meta.pop(key, None)
