@@ -25,6 +25,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.apiserver.daemon import serve_at
 from podwire.agents.apiserver.etcd_store import EtcdStore
+from podwire.agents.apiserver.inside import InsideAccess
 from podwire.agents.apiserver.rbac.component_tokens import component_token
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.kubelet.config import KubeletConfig
@@ -281,12 +282,13 @@ def _start_control_plane(
         accounts={network.account: tuple(plane_network.rules)} if plane_network.rules else {},
     )
     controller = access_of("system:kube-controller-manager", rbac=rbac)
+    inside = InsideAccess()
 
     async def serve() -> None:
         async with EtcdClient(config.etcd_endpoints, rng=env.rng, network=FabricNetwork()) as etcd:
             api_env = dataclasses.replace(env.child("apiserver"), on_ready=lambda _: serving.set())
             site = functools.partial(web.TCPSite, host=API_SERVER, port=API_PORT)
-            await serve_at(config, api_env, EtcdStore(etcd, env.clock.monotonic), site)
+            await serve_at(config, api_env, EtcdStore(etcd, env.clock.monotonic), site, inside)
 
     async def run() -> None:
         not_ready = {"controllers", "scheduler"}
@@ -311,10 +313,11 @@ def _start_control_plane(
                 cluster_dns=CLUSTER_DNS if dns else "",
                 balancer_pool=BALANCER_POOL,
                 network=fabric,
+                connect=inside.client,
             )
             group.create_task(run_controllers(controllers, daemon_env("controllers")))
             access = access_of("system:kube-scheduler", rbac=rbac)
-            scheduler = SchedulerConfig(access, network=fabric)
+            scheduler = SchedulerConfig(access, network=fabric, connect=inside.client)
             group.create_task(run_scheduler(scheduler, daemon_env("scheduler")))
 
     host.spawn(run(), name="controlplane")

@@ -10,6 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.apimachinery.kinds.table import load_kinds
+from podwire.emulator.apimachinery.objects import parse_json
 from podwire.emulator.errors import PodwireError
 from podwire.emulator.kubeclient.config import KubeConfig
 from podwire.emulator.kubeclient.errors import ApiError
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     Object = dict[str, Any]
 
 PREFIX: Final = b"/registry/"
+NODE_KEYS: Final = PREFIX + b"minions/"
 # Kinds that make others again, and what can only go when it is empty.
 OWNERS: Final = ("deployments", "daemonsets", "statefulsets", "replicasets", "cronjobs", "jobs")
 LAST: Final = ("namespaces", "customresourcedefinitions")
@@ -59,11 +61,10 @@ class Snapshot(NamedTuple):
         if cluster.has_dns:
             await cluster.wait("deployment/coredns", namespace="kube-system")
         status = await fetch_status(cluster.name)
-        async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
-            nodes = {name_of(node): _kept(node) for node in (await client.list(NODES)).items}
         async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:
-            found = await etcd.get(PREFIX, prefix=True, keys_only=True)
-            return cls(found.revision, nodes)
+            found = await etcd.get(NODE_KEYS, prefix=True)
+        nodes = (parse_json(each.value) for each in found.kvs)
+        return cls(found.revision, {name_of(node): _kept(node) for node in nodes})
 
     async def restore(self, cluster: str) -> None:
         """Remove what was added since, and end all faults.
@@ -76,19 +77,26 @@ class Snapshot(NamedTuple):
         roles = (status["etcd"], status["controlplane"], *status["nodes"])
         if failed := [role["name"] for role in roles if role.get("fault") or role.get("pause_s")]:
             await start_again(status, failed)
-        async with (
-            EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd,
-            RestClient(KubeConfig.from_file(status["kubeconfig"])) as client,
-        ):
-            try:
-                async with asyncio.timeout(TIMEOUT_S):
-                    while added := await self._added(etcd):
-                        await _delete(client, added)
-                        await asyncio.sleep(POLL_S)
-            except TimeoutError:
-                left = ", ".join(f"{each.resource.plural}/{each.name}" for each in added[:5])
-                raise PodwireError(f"not removed within {TIMEOUT_S:.0f} s: {left}") from None
-            await self._restore_nodes(etcd, client)
+        async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:
+            added, nodes = await asyncio.gather(self._added(etcd), self._changed_nodes(etcd))
+            # To connect to the API server takes longer than all the rest.
+            if added or nodes:
+                async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
+                    await self._remove_added(etcd, client, added)
+                    await self._restore_nodes(etcd, client)
+
+    async def _remove_added(
+        self, etcd: EtcdClient, client: RestClient, added: list[Stored]
+    ) -> None:
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                while added:
+                    await _delete(client, added)
+                    await asyncio.sleep(POLL_S)
+                    added = await self._added(etcd)
+        except TimeoutError:
+            left = ", ".join(f"{each.resource.plural}/{each.name}" for each in added[:5])
+            raise PodwireError(f"not removed within {TIMEOUT_S:.0f} s: {left}") from None
 
     async def _added(self, etcd: EtcdClient) -> list[Stored]:
         since = self.revision + 1
@@ -96,14 +104,18 @@ class Snapshot(NamedTuple):
         keys = [each.key for each in found.kvs if each.create_revision > self.revision]
         return [stored for key in keys if (stored := parse_key(key.decode())) is not None]
 
+    async def _changed_nodes(self, etcd: EtcdClient) -> list[Object]:
+        found = await etcd.get(NODE_KEYS, prefix=True, min_mod_revision=self.revision + 1)
+        nodes: list[Object] = [parse_json(each.value) for each in found.kvs]
+        return [node for node in nodes if _kept(node) != self.nodes.get(name_of(node), _kept(node))]
+
     async def _restore_nodes(self, etcd: EtcdClient, client: RestClient) -> None:
-        for node in (await client.list(NODES)).items:
-            wanted = self.nodes.get(name_of(node))
-            if wanted is not None and _kept(node) != wanted:
-                labels = {**dict.fromkeys(labels_of(node)), **wanted["labels"]}
-                spec = {"taints": wanted["taints"], "unschedulable": wanted["unschedulable"]}
-                body = {"metadata": {"labels": labels}, "spec": spec}
-                await client.patch(NODES, "", name_of(node), body, "merge")
+        for node in await self._changed_nodes(etcd):
+            wanted = self.nodes[name_of(node)]
+            labels = {**dict.fromkeys(labels_of(node)), **wanted["labels"]}
+            spec = {"taints": wanted["taints"], "unschedulable": wanted["unschedulable"]}
+            body = {"metadata": {"labels": labels}, "spec": spec}
+            await client.patch(NODES, "", name_of(node), body, "merge")
 
 
 def _kept(node: Object) -> Object:
@@ -117,6 +129,8 @@ def _kept(node: Object) -> Object:
 
 def parse_key(key: str) -> Stored | None:
     """What a key in etcd stands for; None for what is left alone."""
+    if key.split("/")[2] in LEFT_ALONE:
+        return None  # most keys are those of events
     for kind in load_kinds():
         start = f"{PREFIX.decode()}{kind.directory}/"
         if kind.stored and key.startswith(start) and kind.plural not in LEFT_ALONE:
