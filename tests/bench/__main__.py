@@ -1,4 +1,4 @@
-"""Runs every benchmark: ``python -m tests.bench [name …]``.
+"""Runs benchmarks: ``python -m tests.bench [name …]``; without a name, the table of main figures.
 
 Nothing here gates anything: figures are printed with the command that made them.
 """
@@ -13,7 +13,7 @@ import tests.bench
 
 
 def main(names: list[str]) -> int:
-    """Run the named benchmarks, all without names; each module has ``main()``."""
+    """Run the named benchmarks; each module has ``main()``."""
     known = [
         module.name.removeprefix("bench_")
         for module in pkgutil.iter_modules(tests.bench.__path__)
@@ -23,7 +23,9 @@ def main(names: list[str]) -> int:
     if unknown:
         print(f"no benchmark {unknown[0]!r} (there are: {', '.join(known)})", file=sys.stderr)
         return 2
-    for name in names or known:
+    if not names:
+        importlib.import_module("tests.bench.table").main()
+    for name in names:
         print(f"\n== {name}: python -m tests.bench.bench_{name}", flush=True)
         importlib.import_module(f"tests.bench.bench_{name}").main()
     return 0

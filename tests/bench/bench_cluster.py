@@ -90,7 +90,9 @@ def status_of(podwire: Podwire) -> dict[str, Any]:
     """What the supervisor knows; ``podwire status`` asks every role, which is work for them."""
 
     async def ask() -> dict[str, Any]:
-        async with ControlClient(str(podwire.home / "bench" / "run" / "supervisor.sock")) as client:
+        async with ControlClient(
+            str(podwire.home / podwire.name / "run" / "supervisor.sock")
+        ) as client:
             status: dict[str, Any] = await client.call("status")
             return status
 

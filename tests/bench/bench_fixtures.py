@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import statistics
 import subprocess
 import sys
@@ -26,13 +25,14 @@ import podwire
 from podwire import Cluster
 from podwire.emulator.testing.cleaning import Snapshot
 from podwire.emulator.testing.stock import Stock
+from tests.bench.trees import FIRST_RELEASE, tree
 from tests.support.processor_time import adopt_orphans, processor_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-ROOT = Path(__file__).parents[2]
-FIRST_RELEASE = "115fec1"
+    from tests.bench.trees import Tree
+
 ROUNDS = 5
 SHARED_TESTS = 10
 WORKERS = 2
@@ -85,36 +85,6 @@ def median(costs: list[Cost]) -> Cost:
     return Cost(*(statistics.median(each) for each in zip(*costs, strict=True)))
 
 
-class FirstRelease:
-    """The command line of the first release, from this repository's history."""
-
-    def __init__(self, folder: Path) -> None:
-        source = folder / "source"
-        source.mkdir(parents=True)
-        archive = subprocess.run(
-            ["git", "archive", FIRST_RELEASE], cwd=ROOT, capture_output=True, check=True
-        )
-        subprocess.run(["tar", "-x"], cwd=source, input=archive.stdout, check=True)
-        self._env = {
-            **os.environ,
-            "PYTHONPATH": str(source),
-            "PODWIRE_HOME": str(folder / "home"),
-            "PYTHONPYCACHEPREFIX": str(folder / "bytecode"),
-            "XDG_CACHE_HOME": str(folder / "cache"),
-        }
-
-    def up_and_down(self, nodes: int = 3, name: str = "bench") -> None:
-        """Start a cluster and end it."""
-        for words in (("up", "--detach", "--nodes", str(nodes)), ("down",)):
-            subprocess.run(
-                [sys.executable, "-m", "emulator.cli.main", *words, "--name", name],
-                env=self._env,
-                cwd="/",
-                stdout=subprocess.DEVNULL,
-                check=True,
-            )
-
-
 def fixture() -> None:
     """What ``podwire_cluster`` does around a test."""
     Cluster(nodes=3).start().stop()
@@ -134,9 +104,8 @@ def in_a_child(work: Callable[[], None]) -> None:
     assert status == 0
 
 
-def fresh_clusters(first: FirstRelease) -> None:
+def fresh_clusters(first: Tree) -> None:
     """Print set-up and tear-down of a cluster with 3 nodes."""
-    first.up_and_down()  # compiles
     in_a_child(fixture)
     alone, ours, theirs = [], [], []
     for _ in range(ROUNDS):
@@ -200,7 +169,7 @@ def shared_cluster() -> None:
         cluster.stop()
 
 
-def many_tests(first: FirstRelease, tests: int) -> None:
+def many_tests(first: Tree, tests: int) -> None:
     """Print what pytest takes for tests with a fresh cluster each, and what is left of them."""
     with tempfile.TemporaryDirectory(prefix="pw-bench-") as folder:
         Path(folder, "test_fresh.py").write_text(textwrap.dedent(FRESH.format(tests=tests)))
@@ -251,15 +220,11 @@ def main() -> None:
     """Print the figures."""
     adopt_orphans()
     tests = int(sys.argv[1]) if sys.argv[1:] and sys.argv[1].isdigit() else DEFAULT_TESTS
-    folder = Path(tempfile.mkdtemp(prefix="pw-bench-first-"))
-    try:
-        first = FirstRelease(folder)
+    with tree(FIRST_RELEASE) as first:
         fresh_clusters(first)
         shared_cluster()
         death_of_a_node()
         many_tests(first, tests)
-    finally:
-        shutil.rmtree(folder, ignore_errors=True)
 
 
 if __name__ == "__main__":

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 import statistics
 import sys
-import tempfile
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,12 +20,15 @@ from podwire.emulator.kubeclient.resource import DEPLOYMENTS, ENDPOINTSLICES, SE
 from podwire.emulator.kubeclient.rest import RestClient
 from podwire.emulator.runtime.control import ControlClient
 from podwire.emulator.testing.watching import until
-from tests.bench.bench_cluster import mb, pss_kib, running
+from tests.bench.bench_cluster import pss_kib
+from tests.bench.rows import Row, show
+from tests.bench.trees import tree
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.kubeclient.rest import Object
+    from tests.bench.trees import Tree
 
 DEFAULTS = (1000, 30, 0)
 CREATORS = 16
@@ -36,7 +37,6 @@ CHANGES = 20
 # After so long nodes no longer rest from a roll-out.
 SETTLED_S = 2.0
 BETWEEN_CHANGES_S = 0.7
-TICKS_A_S = 100
 LABELS = {"app": "many"}
 META = {"name": "many", "namespace": "default"}
 SERVICE = {"selector": LABELS, "ports": [{"port": 80, "targetPort": 80}]}
@@ -47,31 +47,29 @@ TEMPLATE = {
 
 
 def processor_s(pid: int) -> float:
-    """Processor time a process has used."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_A_S
+    """Processor time that a process's main thread has used; ticks are too coarse for idle ones."""
+    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
 
 
 class Roles:
-    """What the processes of a cluster used since the last question."""
+    """What the processes of a cluster have used."""
 
     def __init__(self, status: dict[str, Any]) -> None:
         self._pids = {role: [status[role]["pid"]] for role in ("etcd", "controlplane")}
         self._pids["nodes"] = [node["pid"] for node in status["nodes"]]
-        self._before = self._used()
+        self._before = dict.fromkeys(self._pids, 0.0)
 
-    def _used(self) -> dict[str, float]:
-        return {role: sum(map(processor_s, pids)) for role, pids in self._pids.items()}
+    def used(self) -> dict[str, float]:
+        """Seconds of processor time of each role, since ``forget``."""
+        return {
+            role: sum(map(processor_s, pids)) - self._before[role]
+            for role, pids in self._pids.items()
+        }
 
     def forget(self) -> None:
         """Begin anew."""
-        self._before = self._used()
-
-    def since(self) -> str:
-        """As text: seconds of processor time of each role."""
-        before, self._before = self._before, self._used()
-        used = {role: self._before[role] - before[role] for role in before}
-        return "processor time: " + ", ".join(f"{role} {s:.1f} s" for role, s in used.items())
+        for role, used_s in self.used().items():
+            self._before[role] += used_s
 
 
 async def ready_endpoints(api: RestClient, wanted: int, began: float) -> int:
@@ -110,90 +108,105 @@ async def in_all_nodes(nodes: Sequence[ControlClient], version: int, began: floa
         return await asyncio.gather(*map(ask, nodes))
 
 
-async def many_pods(
-    api: RestClient, roles: Roles, nodes: Sequence[ControlClient], pods: int
-) -> None:
-    """Pods behind one Service, from nothing until each node sends to all of them."""
-    roles.forget()
-    began = time.monotonic()
-    spec = {"replicas": pods, "selector": {"matchLabels": LABELS}, "template": TEMPLATE}
-    await api.create(SERVICES, {"metadata": META, "spec": SERVICE})
-    await api.create(DEPLOYMENTS, {"metadata": META, "spec": spec})
-    version = await ready_endpoints(api, pods, began)
-    print(f"{pods} pods ready after {time.monotonic() - began:.1f} s", flush=True)
-    took = await in_all_nodes(nodes, version, began)
-    print(f"in the rules of all nodes after {max(took):.1f} s; {roles.since()}", flush=True)
+class Growth:
+    """The steps of one cluster; each returns when all nodes have their rules."""
 
+    def __init__(self, api: RestClient, nodes: Sequence[ControlClient]) -> None:
+        self._api = api
+        self._nodes = nodes
 
-async def many_services(
-    api: RestClient, roles: Roles, nodes: Sequence[ControlClient], services: int
-) -> None:
-    """Services that all select the same pods, until each node has their rules."""
-    roles.forget()
-    began = time.monotonic()
-    numbers = iter(range(services))
-    newest = 0
-
-    async def create() -> None:
-        nonlocal newest
-        for number in numbers:
-            meta = {"name": f"service-{number}", "namespace": "default"}
-            made = await api.create(SERVICES, {"metadata": meta, "spec": SERVICE})
-            newest = max(newest, resource_version(made))
-
-    async with asyncio.TaskGroup() as group:
-        for _ in range(CREATORS):
-            group.create_task(create())
-    took = await in_all_nodes(nodes, newest, began)
-    print(f"{services} Services in all nodes after {max(took):.1f} s; {roles.since()}", flush=True)
-
-
-async def service_changes(api: RestClient, roles: Roles, nodes: Sequence[ControlClient]) -> None:
-    """A Service's port changes: how long until each node's rules have it."""
-    await asyncio.sleep(SETTLED_S)
-    roles.forget()
-    took: list[float] = []
-    for number in range(CHANGES):
-        spec = {"ports": [{"port": 8000 + number, "targetPort": 80}]}
+    async def pods(self, count: int) -> float:
+        """Seconds for the pods of a Deployment behind one Service, from nothing."""
         began = time.monotonic()
-        changed = await api.patch(SERVICES, "default", "many", {"spec": spec})
-        # One change at a time, not a roll-out; and questions would only keep nodes from it.
-        await asyncio.sleep(BETWEEN_CHANGES_S)
-        took += await in_all_nodes(nodes, resource_version(changed), began)
-    worst = statistics.quantiles(took, n=100)[98]
-    print(
-        f"a Service's change in the rules of {len(nodes)} nodes: median "
-        f"{statistics.median(took) * 1e3:.0f} ms, p99 {worst * 1e3:.0f} ms; {roles.since()}"
-    )
+        await self._api.create(SERVICES, {"metadata": META, "spec": SERVICE})
+        await self._api.create(DEPLOYMENTS, deployment(count))
+        version = await ready_endpoints(self._api, count, began)
+        return max(await in_all_nodes(self._nodes, version, began))
+
+    async def services(self, count: int) -> float:
+        """Seconds for Services that all select the same pods, with their EndpointSlices."""
+        began = time.monotonic()
+        numbers = iter(range(count))
+
+        async def create() -> None:
+            for number in numbers:
+                meta = {"name": f"service-{number}", "namespace": "default"}
+                await self._api.create(SERVICES, {"metadata": meta, "spec": SERVICE})
+
+        async with asyncio.TaskGroup() as group:
+            for _ in range(CREATORS):
+                group.create_task(create())
+        async with asyncio.timeout(WITHIN_S):
+            # "many" and "kubernetes" have one, too.
+            slices = await until(
+                self._api, ENDPOINTSLICES, "default", lambda found: len(found) >= count + 2
+            )
+        version = max(map(resource_version, slices.values()))
+        return max(await in_all_nodes(self._nodes, version, began))
+
+    async def changes_ms(self) -> list[float]:
+        """A Service's port changes: how long it takes each node, each time."""
+        await asyncio.sleep(SETTLED_S)
+        took: list[float] = []
+        for number in range(CHANGES):
+            spec = {"ports": [{"port": 8000 + number, "targetPort": 80}]}
+            began = time.monotonic()
+            changed = await self._api.patch(SERVICES, "default", "many", {"spec": spec})
+            # One change at a time, not a roll-out; and questions would only keep nodes from it.
+            await asyncio.sleep(BETWEEN_CHANGES_S)
+            took += await in_all_nodes(self._nodes, resource_version(changed), began)
+        return [1e3 * each for each in took]
 
 
-async def measure(status: dict[str, Any], pods: int, services: int) -> None:
-    """Print all figures of one cluster."""
+def deployment(pods: int) -> Object:
+    """So many pods that do nothing."""
+    spec = {"replicas": pods, "selector": {"matchLabels": LABELS}, "template": TEMPLATE}
+    return {"metadata": META, "spec": spec}
+
+
+async def measure(
+    status: dict[str, Any], pods: int, services: int = 0, *, changes: bool = True
+) -> list[Row]:
+    """All figures of one cluster."""
     async with (
         RestClient(KubeConfig.from_file(status["kubeconfig"])) as api,
         contextlib.AsyncExitStack() as stack,
     ):
         # Asked often, they would else be busy with new connections.
         clients = [ControlClient(node["control"]) for node in status["nodes"]]
-        nodes = [await stack.enter_async_context(client) for client in clients]
+        growth = Growth(api, [await stack.enter_async_context(client) for client in clients])
         roles = Roles(status)
-        await many_pods(api, roles, nodes, pods)
+        roles.forget()
+        what = f"{pods:,} pods on {len(clients)} nodes behind one Service, in all nodes' rules"
+        found = [Row(what, await growth.pods(pods), "s")]
+        found += [Row(f"… processor time of {role}", s, "s") for role, s in roles.used().items()]
         if services:
-            await many_services(api, roles, nodes, services)
-        await service_changes(api, roles, nodes)
-    each = [pss_kib(node["pid"]) for node in status["nodes"]]
-    print(f"PSS of a node: median {mb(statistics.median(each))}")
+            what = f"… {services:,} more Services of these pods, in all nodes' rules"
+            found.append(Row(what, await growth.services(services), "s"))
+            each = statistics.median(pss_kib(node["pid"]) for node in status["nodes"])
+            found.append(Row("… memory (PSS) of a node with them", each * 1.024 / 1000, "MB"))
+        if changes:
+            took = await growth.changes_ms()
+            found.append(
+                Row("… a Service's change in a node, median", statistics.median(took), "ms")
+            )
+            found.append(Row("… p99", statistics.quantiles(took, n=100)[98], "ms"))
+        return found
+
+
+def rows(
+    ours: Tree, pods: int, nodes: int, services: int = 0, *, changes: bool = True
+) -> list[Row]:
+    """The figures of a new cluster."""
+    with ours.cluster(nodes) as podwire:
+        return asyncio.run(measure(podwire.status(), pods, services, changes=changes))
 
 
 def main() -> None:
     """Print the figures."""
-    pods, nodes, services = (*map(int, sys.argv[1:]), *DEFAULTS[len(sys.argv) - 1 :])
-    bytecode = Path(tempfile.mkdtemp(prefix="pw-bench-pyc-"))
-    try:
-        with running(nodes, bytecode) as podwire:
-            asyncio.run(measure(podwire.status(), pods, services))
-    finally:
-        shutil.rmtree(bytecode, ignore_errors=True)
+    given = [int(word) for word in sys.argv[1:] if word.isdigit()]
+    with tree() as ours:
+        show(rows(ours, *given, *DEFAULTS[len(given) :]))
 
 
 if __name__ == "__main__":

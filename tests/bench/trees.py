@@ -1,0 +1,83 @@
+"""A version of Podwire to measure: the working tree, or a commit of this repository."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from tests.support.harness import Podwire
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+ROOT: Final = Path(__file__).parents[2]
+FIRST_RELEASE: Final = "115fec1"
+# For the largest cluster on a machine that has other work as well.
+WITHIN_S: Final = 900.0
+
+
+class Tree:
+    """It has bytecode and caches of its own, whatever the environment says of ``.pyc`` files."""
+
+    def __init__(self, name: str, source: Path, folder: Path) -> None:
+        self.name = name
+        self._source = source
+        self._folder = folder
+        # The first release had three packages, and no cluster DNS to leave out.
+        is_first = not (source / "podwire").is_dir()
+        self._program = (sys.executable, "-m", "emulator.cli.main" if is_first else "podwire")
+        self._without_dns = () if is_first else ("--no-dns",)
+
+    def tools(self, name: str = "bench") -> Podwire:
+        """What runs commands for a cluster of this version."""
+        podwire = Podwire(self._folder / "home", name)
+        podwire.env.pop("PYTHONDONTWRITEBYTECODE", None)
+        podwire.env |= {
+            "PYTHONPATH": str(self._source),
+            "PYTHONSAFEPATH": "1",
+            "PYTHONPYCACHEPREFIX": str(self._folder / "bytecode"),
+            "XDG_CACHE_HOME": str(self._folder / "cache"),
+            "KUBECONFIG": str(podwire.home / name / "kubeconfig"),
+        }
+        return podwire
+
+    @contextlib.contextmanager
+    def cluster(self, nodes: int, *options: str, name: str = "bench") -> Iterator[Podwire]:
+        """A cluster without DNS; entering it is ``podwire up``, leaving it ``podwire down``."""
+        podwire = self.tools(name)
+        up = ("up", "--name", name, "--detach", f"--nodes={nodes}", *self._without_dns, *options)
+        try:
+            podwire.run([*self._program, *up], timeout_s=WITHIN_S)
+            yield podwire
+        finally:
+            podwire.run([*self._program, "down", "--name", name], check=False, timeout_s=WITHIN_S)
+
+    def up_and_down(self, nodes: int = 3, name: str = "bench") -> None:
+        """Start a cluster and end it."""
+        with self.cluster(nodes, name=name):
+            pass
+
+
+@contextlib.contextmanager
+def tree(commit: str = "") -> Iterator[Tree]:
+    """The working tree, or a commit; one cluster of it has run, so that it is compiled."""
+    folder = Path(tempfile.mkdtemp(prefix="pw-bench-"))
+    try:
+        source = ROOT
+        if commit:
+            source = folder / "source"
+            source.mkdir()
+            packed = subprocess.run(["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE)
+            if packed.returncode:
+                sys.exit(f"no commit {commit!r} in this repository")
+            subprocess.run(["tar", "-x"], cwd=source, input=packed.stdout, check=True)
+        made = Tree(commit or "working tree", source, folder)
+        made.up_and_down()
+        yield made
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
