@@ -7,7 +7,7 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-com
 # Tests start many processes: without bytecode each of them would compile everything anew.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test thorough lint types contracts suite unit setup torture conformance bench clean
+.PHONY: demo test thorough lint types contracts suite unit setup torture conformance clients bench bench-quick clean
 
 setup: $(VENV)/.installed
 
@@ -25,13 +25,13 @@ demo: setup
 test: setup
 	@$(BESIDE) suite lint types contracts
 
-# Every test there is: before a release, and after changes far below.
+# The same tests with more examples and seeds: before a release, and after changes far below.
 thorough: setup
 	@$(BESIDE) suite lint types contracts TESTS=
 
 # Tests wait for clusters now and then, so the checks run beside them; every one that fails is shown.
 BESIDE = $(MAKE) --no-print-directory --keep-going --jobs 2
-TESTS := -m "not thorough" --hypothesis-profile brief
+TESTS := --hypothesis-profile brief
 
 # Four workers for two processors, for the same reason; the files with clusters come first.  What
 # fails in this crowd has to pass alone.
@@ -77,8 +77,19 @@ torture: setup
 conformance: setup
 	$(BIN)/python -m tests.conformance $(SUITES)
 
+# Every version of kubectl and helm that conda-forge has, each some 100 MB; it needs micromamba.
+clients: setup
+	$(BIN)/python -m tests.support.client_versions --all
+	PODWIRE_TEST_ALL_CLIENTS=1 $(BIN)/pytest -v tests/e2e/test_client_versions.py
+
+# The table of docs/figures.md.
 bench: setup
 	$(BIN)/python -m tests.bench
+
+# The working tree beside a commit, in two minutes.
+bench-quick: BASE ?= HEAD
+bench-quick: setup
+	$(BIN)/python -m tests.bench.quick $(BASE)
 
 clean:
 	rm -rf $(VENV) dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis

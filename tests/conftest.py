@@ -33,10 +33,16 @@ settings.register_profile(
 )
 settings.load_profile("whole")
 
-# kubectl and etcdctl would spend a quarter of their short lives on collecting garbage.
-os.environ.setdefault("GOGC", "400")
+# kubectl and etcdctl would spend half of their short lives on threads and on collecting garbage.
+os.environ.setdefault("GOGC", "off")
+os.environ.setdefault("GOMEMLIMIT", "200MiB")
+os.environ.setdefault("GOMAXPROCS", "1")
 
-# A shell has what it starts in the background ignore Ctrl-C, and so would all that tests start.
+# A shell has what it starts in the background ignore Ctrl-C, nohup has it ignore SIGHUP, and so
+# would all that tests start.
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    # This process still outlives its terminal; a handler is not inherited by programs.
+    signal.signal(signal.SIGHUP, lambda *_: None)
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 

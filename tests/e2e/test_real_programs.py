@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
 # Java takes 200 MB.
-pytestmark = [pytest.mark.e2e, pytest.mark.thorough, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
 
 SOURCES = Path(__file__).parent / "real_programs"
 NODE_CLIENT = """
@@ -101,7 +101,7 @@ def test_go_node_and_java_speak_tls_to_each_other(images: Images, tmp_path: Path
     server, home = tmp_path / "server", Path(java).parent.parent
     subprocess.run(
         [go, "build", "-o", server, SOURCES / "server.go"],
-        env={**os.environ, "CGO_ENABLED": "0", "GOCACHE": str(tmp_path / "cache")},
+        env={**os.environ, "CGO_ENABLED": "0"},
         check=True,
     )
     # Nothing but the program, as in many images of Go programs.

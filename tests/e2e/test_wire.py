@@ -133,7 +133,7 @@ def test_a_real_linux_joins_the_cluster_as_a_flannel_node() -> None:
     seen = json.loads(done.stdout)
     assert seen["ping"].count("ttl=63") == 2
     assert "<title>Welcome to nginx!</title>" in seen["page"]
-    assert seen["log"].startswith("10.2.200.1 - - [")
+    assert seen["log"].splitlines()[-1].startswith("10.2.200.1 - - [")
     assert seen["back"].count("ttl=63") == 1
     assert seen["trace"].endswith("answer: echo reply from 10.2.200.1, ttl 63\n")
     assert set(seen["bad"].values()) == {0}

@@ -22,6 +22,8 @@ MACHINE = ARCHITECTURES.get(platform.machine(), platform.machine())
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
 INDEX_TYPE = "application/vnd.oci.image.index.v1+json"
 CONFIG_TYPE = "application/vnd.oci.image.config.v1+json"
+# Such layers are only stored in the format of gzip: to compress them would be most of their test.
+LARGE_LAYER = 20_000_000
 LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar+gzip"
 BUSYBOX = "/usr/bin/busybox"
 
@@ -122,7 +124,7 @@ def image(layers: Iterable[bytes], config: Mapping[str, Any], machine: str = MAC
         "config": config,
         "rootfs": {"type": "layers", "diff_ids": [digest(each) for each in plain]},
     }
-    packed = [gzip.compress(each, 1, mtime=0) for each in plain]
+    packed = [gzip.compress(each, int(len(each) < LARGE_LAYER), mtime=0) for each in plain]
     raw = json.dumps(document).encode()
     manifest = {
         "schemaVersion": 2,

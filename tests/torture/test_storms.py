@@ -21,7 +21,7 @@ PAUSE_S = (1.0, 4.0)
 # Between them, the two seeds draw all faults but those that start the whole cluster again.
 @pytest.mark.parametrize(
     ("network", "seed"),
-    [("flannel", 768), pytest.param("calico", 5168, marks=pytest.mark.thorough)],
+    [("flannel", 768), ("calico", 5168)],
 )
 async def test_all_that_was_acknowledged_outlasts_a_storm(network: str, seed: int) -> None:
     faults = draw(random.Random(seed), NODES, SECONDS, LONGEST_S, PAUSE_S)
