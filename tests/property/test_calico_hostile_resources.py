@@ -208,7 +208,7 @@ def world() -> World:
 @given(broken(FELIX))
 def test_felix_enforces_the_rest(items: dict[str, KVPair]) -> None:
     state = read_state({**world().items([CLOSED]), **items}, "kube-0")
-    assert world().plane.apply(compute(state.relevant()))
+    assert world().plane.apply(compute(state))
     assert not world().passes("api", "web", "UDP", 53)
 
 

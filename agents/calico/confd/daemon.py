@@ -3,6 +3,9 @@
 A change only marks the configuration as stale; one task then computes the whole plan again and
 configures the speaker.  The files, which are only for users to read, are written when changes
 pause.
+
+Pods and other nodes' blocks cost it nothing.  A plan looks at all nodes and peers, and at all
+Services if any are announced; the pause after it grows with the time that took.
 """
 
 from __future__ import annotations

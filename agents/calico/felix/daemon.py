@@ -5,8 +5,9 @@ computes what the kernel must contain and applies what differs.  All changes tha
 are handled by its next run.
 
 Only a changed resource is parsed again, and one that says the same as before to felix is no change.
-Any other takes a look at all endpoints, policies and nodes; the pause after it grows with the time
-that took, and with the number of nodes that do the same.
+A pod of another node costs one look at each IP set, whatever the numbers of pods and nodes are
+(``core/elsewhere.py``).  Any other change takes a look at this node's pods, and at all policies,
+nodes and blocks; the pause after it grows with the time that took, and with the number of nodes.
 """
 
 from __future__ import annotations
@@ -80,17 +81,19 @@ class _Felix:
         self._pace = Pace(env.clock.monotonic, config.min_sync_s)
         self._runs_mirror = mirror is None
         self._mirror = mirror or Mirror(datastore, PREFIXES, None, env.log)
-        self._mirror.subscribe(PREFIXES, self._resources_changed)
         # Watched only once VXLAN is in use; without it, the routes to blocks come from BGP.
         self._blocks = Mirror(datastore, (BLOCKS,), self._blocks_changed, env.log)
         self._follows_blocks = False
         self._dataplane = Dataplane(ns, vxlan_source_ports=config.vxlan_source_ports)
-        self._reader = StateReader(config.node_name)
+        self._reader = StateReader(config.node_name, self._dataplane.elsewhere)
         self._warnings: tuple[str, ...] = ()
         self._last_error = ""
         self._nodes = 1
         # The state that the kernel was last programmed with, None if that was incomplete.
         self._applied: State | None = None
+        # More than the workloads of other nodes may have changed since.
+        self._is_stale = True
+        self._mirror.subscribe(PREFIXES, self._resources_changed)
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
@@ -100,11 +103,18 @@ class _Felix:
 
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         if self._reader.note(self._mirror.items, keys) or self._applied is None:
+            self._read_again()
+        elif self._dataplane.elsewhere.changed:
             self._dirty.set()
 
     def _blocks_changed(self, keys: tuple[str, ...]) -> None:
-        if self._applied is None or self._applied.vxlan_enabled:
-            self._dirty.set()
+        news = self._reader.note_blocks(self._blocks.items, keys)
+        if self._applied is None or (news and self._applied.vxlan_enabled):
+            self._read_again()
+
+    def _read_again(self) -> None:
+        self._is_stale = True
+        self._dirty.set()
 
     async def _sync_loop(self, group: asyncio.TaskGroup) -> None:
         await self._mirror.synced.wait()
@@ -113,7 +123,9 @@ class _Felix:
             self._dirty.clear()
             began = self._env.clock.monotonic()
             complete = False
-            state = self._read()
+            state = self._applied
+            if state is None or anew or self._is_stale:
+                state = self._read()
             if state.vxlan_enabled and not self._follows_blocks:
                 self._follows_blocks = True
                 group.create_task(self._blocks.run(), name="felix.blocks")
@@ -132,20 +144,24 @@ class _Felix:
             try:
                 async with asyncio.timeout(self._config.resync_s if complete else RETRY_S):
                     await self._dirty.wait()
-                    anew = False
+                    # After an error it is not known what the kernel has.
+                    anew = bool(self._last_error)
             except TimeoutError:
                 anew = True
 
     def _read(self) -> State:
-        return self._reader.read(self._blocks.items, self._host()).relevant()
+        self._is_stale = False
+        return self._reader.read(self._blocks.items, self._host())
 
     def _sync(self, state: State, *, anew: bool) -> bool:
         """Apply a state; unless ``anew``, only if it differs from the one applied last."""
         self._log_warnings(state)
         self._nodes = len(state.nodes)
-        if not anew and state == self._applied:
+        applied, self._applied = self._applied, None
+        if not anew and (state is applied or state == applied):
+            self._dataplane.apply_elsewhere()
+            self._applied = state
             return True
-        self._applied = None
         known = self._dataplane.refused
         complete = self._dataplane.apply(compute(state), insert=state.settings.insert, anew=anew)
         for text in self._dataplane.refused:
@@ -154,7 +170,7 @@ class _Felix:
         self._last_error = ""
         if self._host() != state.host:
             # A tunnel's new address is one of the host's addresses, which the state contains.
-            self._dirty.set()
+            self._read_again()
         if complete:
             self._applied = state
         return complete

@@ -20,6 +20,7 @@ from podwire.agents.calico.resources.net import Cidr
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime.clock import real_clock
 from podwire.emulator.runtime.role import RoleEnv
+from tests.support.calico_far_pods import POLICIES, pod, sets_of
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.calico_policy_world import NODE, World
 from tests.support.waiting import until
@@ -83,6 +84,20 @@ async def test_a_policy_comes_into_force_and_out_of_it() -> None:
         assert world.passes("host", "web", "UDP", 53)
         running.store.remove(key)
         await until(lambda: world.passes("api", "web", "UDP", 53), "the policy is gone")
+
+
+async def test_a_pod_of_another_node_comes_into_a_set_and_leaves_it() -> None:
+    async with felix(resync_s=60) as running:
+        running.put(POLICIES[0])
+        await until(lambda: not running.world.passes("api", "web", "UDP", 53), "it is in force")
+
+        def is_member() -> bool:
+            return any("192.168.9.1" in each for each in sets_of(running.world).values())
+
+        key = running.put(pod("far", "192.168.9.1", "web"))
+        await until(is_member, "it is a member")
+        running.store.remove(key)
+        await until(lambda: not is_member(), "it is no member")
 
 
 async def test_what_somebody_flushed_comes_back() -> None:

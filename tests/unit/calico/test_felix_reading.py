@@ -92,19 +92,23 @@ def test_what_felix_makes_nothing_of_is_no_news() -> None:
     assert not reader.note(items, changed)
 
 
-def test_what_happens_elsewhere_matters_only_to_rules_that_ask() -> None:
-    items = {
-        **kvp(endpoint("web", "kube-0")), **kvp(endpoint("far", "kube-1")), **kvp(space())
-    }  # fmt: skip
-    state = read_state(items, "kube-0")
-    assert [each.workload for each in state.relevant().endpoints] == ["web"]
-    asking = {
-        "selector": "all()",
-        "types": ["Ingress"],
-        "ingress": [{"action": "Allow", "source": {"selector": "app == 'x'"}}],
-    }
-    items |= kvp(new_resource("GlobalNetworkPolicy", "default.asks", asking))
-    assert len(read_state(items, "kube-0").relevant().endpoints) == 2
+def test_a_block_s_own_addresses_are_no_news() -> None:
+    key = "/calico/ipam/v2/assignment/ipv4/block/192.168.0.0-26"
+    reader = StateReader("kube-0")
+
+    def is_news(*holders: str) -> bool:
+        block = {
+            "cidr": "192.168.0.0/26",
+            "affinity": "host:kube-1",
+            "allocations": list(range(len(holders))),
+            "attributes": [{"secondary": {"node": node}} for node in holders],
+        }
+        return reader.note_blocks({key: KVPair(key, block, len(holders))}, [key])
+
+    assert is_news()
+    assert not is_news("kube-1")
+    assert is_news("kube-1", "kube-2")
+    assert reader.note_blocks({}, [key])
 
 
 def test_settings_of_the_node_go_before_those_of_all() -> None:

@@ -9,16 +9,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.calico.felix.core.elsewhere import Elsewhere
 from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, IPIP_DEVICE, VXLAN_DEVICE
 from podwire.agents.calico.felix.core.names import SET_PREFIX
 from podwire.agents.calico.felix.core.network import VXLAN_PROTOCOL
 from podwire.agents.calico.felix.core.tables import sync_tables
 from podwire.emulator.addr import format_ip, format_mac
 from podwire.emulator.errors import UsageError
+from podwire.emulator.netstack.netfilter.sets.members import format_member
 from podwire.emulator.netstack.netfilter.sets.sets import MAX_MAXELEM
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from podwire.agents.calico.felix.core.chains import TableRules
     from podwire.agents.calico.felix.core.compute import Desired, WantedSet
@@ -40,8 +42,11 @@ class Dataplane:
         self.refused: tuple[str, ...] = ()
         # Addresses of workloads with a route, by device.
         self._addresses: dict[str, tuple[int, ...]] = {}
+        self.elsewhere = Elsewhere()
         # The sets that were applied last, and the tables with their insert mode.
         self._sets: dict[str, WantedSet] = {}
+        # The members of those that select, as the kernel prints them, but for those elsewhere.
+        self._own_members: dict[str, set[str]] = {}
         self._tables: tuple[dict[str, TableRules], bool] | None = None
 
     def apply(self, desired: Desired, *, insert: bool = True, anew: bool = True) -> bool:
@@ -69,15 +74,46 @@ class Dataplane:
 
     # -- sets ------------------------------------------------------------------------------------
 
+    def apply_elsewhere(self) -> None:
+        """After ``apply``, bring what has changed on other nodes into the sets; or UsageError."""
+        changed, self.elsewhere.changed = self.elsewhere.changed, {}
+        for name, members in changed.items():
+            self._sync_members(name, members)
+
     def _sync_sets(self, wanted: dict[str, WantedSet]) -> None:
         sets = self._ns.netfilter.sets
         have, self._sets = self._sets, {}
+        had, self._own_members = self._own_members, {}
+        self.elsewhere.select({name: s.selection for name, s in wanted.items() if s.selection})
         for name, each in wanted.items():
-            if have.get(name) != each:
-                if sets.find(name) is None:
-                    sets.create(name, each.kind, maxelem=MAX_SET)
-                sets.replace(name, each.members)
-            self._sets[name] = each
+            known, found = have.get(name), sets.find(name)
+            if found is None:
+                known, found = None, sets.create(name, each.kind, maxelem=MAX_SET)
+            if each.selection is not None:
+                # A NetworkSet may spell an endpoint's address in another way.
+                own = self._own_members[name] = (
+                    had[name]
+                    if known == each
+                    else {
+                        format_member(found.dimensions, member)
+                        for text in each.members
+                        for member in found.parse(text)
+                    }
+                )
+                if known is not None:
+                    self._sync_members(name, own ^ had[name])
+                    continue
+            if known != each:
+                sets.replace(name, (*each.members, *self.elsewhere.members(name)))
+        self.apply_elsewhere()
+        self._sets = wanted
+
+    def _sync_members(self, name: str, members: Iterable[str]) -> None:
+        sets = self._ns.netfilter.sets
+        own, far = self._own_members[name], self.elsewhere.members(name)
+        for member in sorted(members):
+            change = sets.add if member in own or member in far else sets.delete
+            change(name, member, exist=True)
 
     def _drop_sets(self, wanted: dict[str, WantedSet]) -> None:
         sets = self._ns.netfilter.sets

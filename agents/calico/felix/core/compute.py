@@ -12,6 +12,7 @@ from podwire.agents.calico.felix.core.chains import (
     nat_table,
     raw_table,
 )
+from podwire.agents.calico.felix.core.elsewhere import Selection
 from podwire.agents.calico.felix.core.names import set_name
 from podwire.agents.calico.felix.core.network import Network, network_of
 from podwire.agents.calico.felix.core.policy_rules import RequiredSets
@@ -23,10 +24,11 @@ if TYPE_CHECKING:
 
 
 class WantedSet(NamedTuple):
-    """One IP set: its type and its sorted members."""
+    """One IP set: its type and its sorted members, without those ``Elsewhere``."""
 
     kind: str
     members: tuple[str, ...]
+    selection: Selection | None = None
 
 
 class Desired(NamedTuple):
@@ -74,10 +76,10 @@ def _sets(state: State, wanted: RequiredSets) -> dict[str, WantedSet]:
     if state.vxlan_enabled:
         sets["all-vxlan-net"] = WantedSet("hash:net", hosts)
     named = {set_name(name): each for name, each in sets.items()}
-    for name in sorted(wanted.selectors):
-        named[name] = WantedSet("hash:net", _selected(state, wanted.selectors[name]))
-    for name in sorted(wanted.ports):
-        named[name] = WantedSet("hash:ip,port", _ports(state, *wanted.ports[name]))
+    for name, selector in sorted(wanted.selectors.items()):
+        named[name] = WantedSet("hash:net", _selected(state, selector), Selection(selector))
+    for name, port in sorted(wanted.ports.items()):
+        named[name] = WantedSet("hash:ip,port", _ports(state, *port), Selection(*port))
     return named
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -181,20 +181,6 @@ class State:
         mine = [each for each in self.endpoints if each.node == self.node and each.interface]
         return sorted(mine, key=lambda each: each.interface)
 
-    def relevant(self) -> State:
-        """The state without other nodes' workloads, unless some rule selects endpoints."""
-        rules = [rule for each in self.policies for rule in (*each.ingress, *each.egress)]
-        rules += [rule for each in self.profiles for rule in (*each.ingress, *each.egress)]
-        if any(
-            _selects_endpoints(side) for rule in rules for side in (rule.source, rule.destination)
-        ):
-            return self
-        return replace(
-            self,
-            endpoints=tuple(each for each in self.endpoints if each.node == self.node),
-            network_sets=(),
-        )
-
     def this_node(self) -> NodeInfo | None:
         """This node's record, None until it exists."""
         return next((each for each in self.nodes if each.name == self.node), None)
@@ -212,12 +198,3 @@ class State:
         if self.settings.vxlan_enabled is not None:
             return self.settings.vxlan_enabled
         return any(pool.vxlan != "Never" for pool in self.pools)
-
-
-def _selects_endpoints(side: EntityRule) -> bool:
-    """True if the source or destination of a rule depends on endpoints."""
-    return (
-        side.selector is not None
-        or side.not_selector is not None
-        or any(not port[:1].isdigit() for port in (*side.ports, *side.not_ports))
-    )

@@ -40,6 +40,7 @@ from podwire.emulator.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.agents.calico.felix.core.elsewhere import Elsewhere
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.datastore import KVPair
 
@@ -87,8 +88,10 @@ class StateReader:
     Every node of a cluster receives every change, but few of them concern its felix.
     """
 
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, elsewhere: Elsewhere | None = None) -> None:
+        """The endpoints of other nodes go to ``elsewhere``, and not into the State."""
         self._node = node
+        self._elsewhere = elsewhere
         self._parsed: dict[str, _Parsed] = {}
         self._sorted = True
         # Parsed only with VXLAN; without it, the routes to blocks come from BGP.
@@ -104,6 +107,8 @@ class StateReader:
                 continue
             kvp, known = items.get(key), self._parsed.get(key, _NOTHING)
             parsed = _NOTHING if kvp is None else _parse(key, kvp)
+            if self._elsewhere is not None:
+                parsed = self._hand_over(self._elsewhere, key, known, parsed)
             if parsed == known:
                 continue
             news = True
@@ -112,6 +117,26 @@ class StateReader:
             else:
                 self._sorted = self._sorted and key in self._parsed
                 self._parsed[key] = parsed
+        return news
+
+    def _hand_over(self, elsewhere: Elsewhere, key: str, old: _Parsed, new: _Parsed) -> _Parsed:
+        """Returns what is left for the State."""
+        if type(new.record) is Profile:
+            elsewhere.label(new.record.name, new.record.labels)
+        elif type(old.record) is Profile:
+            elsewhere.label(old.record.name, {})
+        is_far = type(new.record) is Endpoint and new.record.node != self._node
+        elsewhere.put(key, new.record if is_far else None)
+        return _Parsed(None, new.refused) if is_far else new
+
+    def note_blocks(self, items: Mapping[str, KVPair], changed: Iterable[str]) -> bool:
+        """The same for blocks; most of their changes are addresses of their own node."""
+        news = False
+        for key in changed:
+            _, known = self._blocks.pop(key, (0, _NOTHING))
+            if (kvp := items.get(key)) is not None:
+                self._blocks[key] = (kvp.revision, _parse(key, kvp))
+            news = news or known != self._blocks.get(key, (0, _NOTHING))[1]
         return news
 
     def read(self, items: Mapping[str, KVPair], host: Host | None = None) -> State:

@@ -1,0 +1,122 @@
+"""The workloads of other nodes, which matter to felix only as members of IP sets; pure.
+
+One that changes is matched with the selector of each set, however many others there are.  A new
+set looks at all of them, and a profile's new labels at those that have it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, NamedTuple
+
+from podwire.emulator.addr import format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Mapping
+
+    from podwire.agents.calico.felix.core.model import Endpoint
+    from podwire.agents.calico.resources.selector import Selector
+
+
+class Selection(NamedTuple):
+    """What a set holds: the addresses of selected endpoints, or with ``port`` their named ports."""
+
+    selector: Selector
+    protocol: str = ""
+    port: str = ""
+
+    def members(self, endpoint: Endpoint, labels: Mapping[str, str]) -> list[str]:
+        """Those of one endpoint, as ``ipset list`` prints them."""
+        if not self.selector.matches(labels):
+            return []
+        addresses = [format_ip(ip) for ip in endpoint.addresses]
+        if not self.port:
+            return addresses
+        return [
+            f"{address},{self.protocol}:{named.port}"
+            for named in endpoint.ports
+            if (named.name, named.protocol) == (self.port, self.protocol)
+            for address in addresses
+        ]
+
+
+class _Set(NamedTuple):
+    selection: Selection
+    # An address has two endpoints for a moment when it is given out again.
+    holders: Counter[str]
+
+
+class Elsewhere:
+    """Keeps their members for the sets that this node's rules use."""
+
+    def __init__(self) -> None:
+        self._endpoints: dict[str, Endpoint] = {}
+        self._labels: dict[str, Mapping[str, str]] = {}
+        self._keys_by_profile: dict[str, set[str]] = {}
+        self._sets: dict[str, _Set] = {}
+        # By set, the members that came or went since it was last emptied.
+        self.changed: dict[str, set[str]] = {}
+
+    def put(self, key: str, endpoint: Endpoint | None) -> None:
+        """Note an endpoint with its own labels, or that there is none at a key."""
+        old = self._endpoints.get(key)
+        if endpoint == old:
+            return
+        if old is not None:
+            self._count([self._endpoints.pop(key)], -1)
+            for profile in set(old.profiles):
+                self._keys_by_profile[profile].remove(key)
+                if not self._keys_by_profile[profile]:
+                    del self._keys_by_profile[profile]
+        if endpoint is not None:
+            self._endpoints[key] = endpoint
+            self._count([endpoint], 1)
+            for profile in endpoint.profiles:
+                self._keys_by_profile.setdefault(profile, set()).add(key)
+
+    def label(self, profile: str, labels: Mapping[str, str]) -> None:
+        """Note the labels that a profile gives its endpoints; none if it is gone."""
+        if labels == self._labels.get(profile, {}):
+            return
+        endpoints = [self._endpoints[key] for key in self._keys_by_profile.get(profile, ())]
+        self._count(endpoints, -1)
+        if labels:
+            self._labels[profile] = labels
+        else:
+            del self._labels[profile]
+        self._count(endpoints, 1)
+
+    def select(self, selections: Mapping[str, Selection]) -> None:
+        """Keep these sets and no others; a name always stands for the same selection."""
+        for name in self._sets.keys() - selections.keys():
+            del self._sets[name]
+            self.changed.pop(name, None)
+        new = {
+            name: _Set(selections[name], Counter())
+            for name in selections.keys() - self._sets.keys()
+        }
+        self._sets |= new
+        for endpoint in self._endpoints.values() if new else ():
+            labels = self._labels_of(endpoint)
+            for selection, holders in new.values():
+                holders.update(selection.members(endpoint, labels))
+
+    def members(self, name: str) -> Collection[str]:
+        """Those of a set; none if it selects no endpoints."""
+        return self._sets[name].holders if name in self._sets else ()
+
+    def _labels_of(self, endpoint: Endpoint) -> dict[str, str]:
+        labels: dict[str, str] = {}
+        for profile in endpoint.profiles:
+            labels |= self._labels.get(profile, {})
+        return labels | endpoint.labels
+
+    def _count(self, endpoints: Iterable[Endpoint], step: int) -> None:
+        for endpoint in endpoints if self._sets else ():
+            labels = self._labels_of(endpoint)
+            for name, (selection, holders) in self._sets.items():
+                for member in selection.members(endpoint, labels):
+                    holders[member] += step
+                    if not holders[member]:
+                        del holders[member]
+                    self.changed.setdefault(name, set()).add(member)
