@@ -131,7 +131,8 @@ class HostLocal:
             self._known.clear()  # nothing is removed that belongs to another by now
             held = tuple(self._of(container_id, ifname))
             for ip in held:
-                (self._dir / format_ip(ip)).unlink(missing_ok=True)
+                with contextlib.suppress(FileNotFoundError):
+                    os.unlink(f"{self._folder}/{format_ip(ip)}")
         return held
 
     def containers(self) -> tuple[str, ...]:

@@ -106,7 +106,7 @@ class NodeCni:
         if cached is not None:
             return cached
         _, _, delegate, text, bridge, ipam = self._delegate(conf)
-        saved = f"{self._root_text}/var/lib/cni/flannel/{container_id}"
+        saved = self._saved_path(container_id)
         _write(_write_new, saved, text)
         try:
             lease = ipam.add(delegate["ipam"], container_id, ifname, preferred=preferred)
@@ -127,8 +127,8 @@ class NodeCni:
 
     def delete(self, container_id: str, netns: str, *, ifname: str = "eth0") -> None:
         """Undo ``add``; missing parts are no error, as the specification requires."""
-        saved = self._path(f"var/lib/cni/flannel/{container_id}")
-        if not saved.exists():
+        saved = self._saved_path(container_id)
+        if not os.path.exists(saved):
             return
         self._bridge.delete(netns=netns, ifname=ifname)
         for delegate in self._delegates_of(saved):
@@ -138,16 +138,17 @@ class NodeCni:
                 masquerade.tear_down(root, delegate["name"], container_id, format_ip(ip))
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(self._result_path(delegate["name"], container_id, ifname))
-        saved.unlink(missing_ok=True)
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(saved)
 
-    def _delegates_of(self, saved: Path) -> list[dict[str, Any]]:
+    def _delegates_of(self, saved: str) -> list[dict[str, Any]]:
         """The configuration with which a container was added; all networks if that is damaged.
 
         A crash of the machine or a full disk can leave an empty file, which must not keep the
         node from starting.
         """
-        with contextlib.suppress(ValueError):
-            delegate = json.loads(saved.read_text())
+        with contextlib.suppress(ValueError), open(saved, encoding="utf-8") as file:
+            delegate = json.load(file)
             if isinstance(delegate, dict) and delegate.keys() >= {"name", "ipam"}:
                 return [delegate]
         networks = self._path(DATA_DIR)
@@ -209,6 +210,9 @@ class NodeCni:
 
     def _path(self, path: str) -> Path:
         return self._root / path.lstrip("/")
+
+    def _saved_path(self, container_id: str) -> str:
+        return f"{self._root_text}/var/lib/cni/flannel/{container_id}"
 
     def _result_path(self, network: str, container_id: str, ifname: str) -> str:
         return f"{self._root_text}/var/lib/cni/results/{network}-{container_id}-{ifname}"

@@ -2,6 +2,9 @@
 
 ``var/log/pods/<ns>_<pod>_<uid>/<container>/<restart>.log``, lines of
 ``2016-10-06T00:17:09.669794202Z stdout F text`` (CRI kubelet-cri-logging.md).
+
+Paths are texts: pathlib interns each pod's name, and some thousand of these make a node copy the
+table of 2 MB that it shares with all others.
 """
 
 from __future__ import annotations
@@ -9,6 +12,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import io
+import os
 import shutil
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
@@ -49,7 +54,7 @@ def stamp(unix_s: float) -> str:
 class ContainerLog:
     """The log of one run of a container; the two sinks write into it."""
 
-    def __init__(self, path: Path, clock: Clock) -> None:
+    def __init__(self, path: str, clock: Clock) -> None:
         self.path = path
         self._clock = clock
         self._file: BinaryIO | None = None
@@ -60,12 +65,12 @@ class ContainerLog:
         self.closed = False
 
     @classmethod
-    def ended(cls, path: Path, clock: Clock) -> ContainerLog:
+    def ended(cls, path: str, clock: Clock) -> ContainerLog:
         """The log of a run that has ended, from its file."""
         log = cls(path, clock)
         log.closed = True
         with contextlib.suppress(FileNotFoundError):
-            log._size = path.stat().st_size
+            log._size = os.stat(path).st_size
         return log
 
     def sink(self, stream: str) -> LogSink:
@@ -89,8 +94,8 @@ class ContainerLog:
     def _write(self, data: bytes) -> None:
         try:
             if self._file is None:
-                self.path.parent.mkdir(parents=True, exist_ok=True)
-                self._file = self.path.open("ab", buffering=0)
+                os.makedirs(os.path.dirname(self.path), exist_ok=True)
+                self._file = io.FileIO(self.path, "ab")
                 self._size = self._file.tell()
             if self._size + len(data) > MAX_FILE_BYTES and self._size:
                 self._rotate()
@@ -108,12 +113,10 @@ class ContainerLog:
         self._file.close()
         self._file = None
         for number in range(MAX_FILES - 1, 0, -1):
-            older = self.path.with_name(f"{self.path.name}.{number}")
-            name = f"{self.path.name}.{number - 1}" if number > 1 else self.path.name
-            newer = self.path.with_name(name)
+            newer = f"{self.path}.{number - 1}" if number > 1 else self.path
             with contextlib.suppress(FileNotFoundError):
-                newer.replace(older)
-        self._file = self.path.open("ab", buffering=0)
+                os.replace(newer, f"{self.path}.{number}")
+        self._file = io.FileIO(self.path, "ab")
         self._dropped += self._size
         self._size = 0
 
@@ -142,19 +145,18 @@ class ContainerLog:
         """The bytes written after ``position``, as far as rotation has not deleted them."""
         data = b""
         if position < self._dropped:
-            rotated = self.path.with_name(f"{self.path.name}.1")
             missed = self._dropped - position
             with contextlib.suppress(FileNotFoundError):
-                data = rotated.read_bytes()[-missed:]
-        with contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
+                data = _read(f"{self.path}.1")[-missed:]
+        with contextlib.suppress(FileNotFoundError), open(self.path, "rb") as file:
             file.seek(max(0, position - self._dropped))
             data += file.read()
         return data
 
-    def files(self) -> list[Path]:
+    def files(self) -> list[str]:
         """The log's files, oldest first."""
-        rotated = [self.path.with_name(f"{self.path.name}.{n}") for n in range(MAX_FILES, 0, -1)]
-        return [path for path in (*rotated, self.path) if path.exists()]
+        rotated = [f"{self.path}.{n}" for n in range(MAX_FILES, 0, -1)]
+        return [path for path in (*rotated, self.path) if os.path.exists(path)]
 
 
 class LogSink:
@@ -181,7 +183,7 @@ async def read_log(log: ContainerLog, options: LogOptions, clock: Clock) -> Asyn
     oldest = stamp(clock.time() - options.since_s).encode() if options.since_s else b""
     mark = log.mark()
     written = log.position
-    entries = b"".join([path.read_bytes() for path in log.files()]).splitlines(keepends=True)
+    entries = b"".join([_read(path) for path in log.files()]).splitlines(keepends=True)
     if options.tail_lines is not None:
         entries = entries[len(entries) - min(options.tail_lines, len(entries)) :]
     text = b"".join(_shown(entry, options, oldest) for entry in entries)
@@ -209,7 +211,7 @@ def last_output(log: ContainerLog, lines: int) -> bytes:
     """The last lines that a container has written."""
     found: list[bytes] = []
     for path in reversed(log.files()):
-        found = path.read_bytes().splitlines(keepends=True)[-lines:] + found
+        found = _read(path).splitlines(keepends=True)[-lines:] + found
         if len(found) >= lines:
             break
     return b"".join(_shown(entry, LogOptions(), b"") for entry in found[-lines:])
@@ -226,44 +228,55 @@ def _shown(entry: bytes, options: LogOptions, oldest: bytes) -> bytes:
     return time + b" " + text if options.timestamps else text
 
 
-def logged_runs(directory: Path) -> list[int]:
+def _read(path: str) -> bytes:
+    with open(path, "rb") as file:
+        return file.read()
+
+
+def _names(directory: str) -> list[str]:
+    try:
+        return os.listdir(directory)
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+
+
+def logged_runs(directory: str) -> list[int]:
     """The runs of a container whose logs are on the disk."""
-    found = [path.name.removesuffix(".log") for path in directory.glob("*.log")]
+    found = [name.removesuffix(".log") for name in _names(directory) if name.endswith(".log")]
     return [int(number) for number in found if number.isdigit()]
 
 
-def drop_old_runs(directory: Path, current: int) -> None:
+def drop_old_runs(directory: str, current: int) -> None:
     """Remove the logs of runs before the previous one."""
-    if not directory.is_dir():
-        return
-    for path in sorted(directory.iterdir()):
-        number = path.name.partition(".")[0]
+    for name in _names(directory):
+        number = name.partition(".")[0]
         if number.isdigit() and int(number) <= current - KEPT_RUNS:
-            path.unlink(missing_ok=True)
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(f"{directory}/{name}")
 
 
-def pod_logs(state_dir: Path, namespace: str, name: str, uid: str) -> Path:
+def pod_logs(state_dir: Path, namespace: str, name: str, uid: str) -> str:
     """The directory of a pod's logs."""
-    return state_dir / f"{LOG_DIRECTORY}/{namespace}_{name}_{uid}"
+    return f"{state_dir}/{LOG_DIRECTORY}/{namespace}_{name}_{uid}"
 
 
-def remove_pod_logs(directory: Path) -> None:
+def remove_pod_logs(directory: str) -> None:
     """Remove all logs of a deleted pod."""
     shutil.rmtree(directory, ignore_errors=True)
 
 
 def drop_other_logs(state_dir: Path, uids: Container[str]) -> None:
     """Remove the logs of all other pods."""
-    directory = state_dir / LOG_DIRECTORY
-    for path in [*directory.iterdir()] if directory.is_dir() else ():
-        if path.name.rpartition("_")[2] not in uids:
-            remove_pod_logs(path)
+    directory = f"{state_dir}/{LOG_DIRECTORY}"
+    for name in _names(directory):
+        if name.rpartition("_")[2] not in uids:
+            remove_pod_logs(f"{directory}/{name}")
 
 
 class PodLogs:
     """The logs of one pod's containers, in its directory."""
 
-    def __init__(self, directory: Path, clock: Clock) -> None:
+    def __init__(self, directory: str, clock: Clock) -> None:
         self._directory = directory
         self._clock = clock
         self._logs: dict[tuple[str, int], ContainerLog] = {}
@@ -271,8 +284,8 @@ class PodLogs:
     def create(self, container: str, number: int) -> ContainerLog:
         """The log of a new run of a container."""
         if number >= KEPT_RUNS:
-            drop_old_runs(self._directory / container, number)
-        log = ContainerLog(self._directory / f"{container}/{number}.log", self._clock)
+            drop_old_runs(f"{self._directory}/{container}", number)
+        log = ContainerLog(f"{self._directory}/{container}/{number}.log", self._clock)
         self._logs[container, number] = log
         self._logs.pop((container, number - KEPT_RUNS), None)
         return log
@@ -282,7 +295,7 @@ class PodLogs:
 
         Runs from before a restart of this node are found by their files.
         """
-        directory = self._directory / container
+        directory = f"{self._directory}/{container}"
         known = {number for name, number in self._logs if name == container}
         numbers = sorted({*logged_runs(directory), *known})
         if previous:
@@ -290,11 +303,11 @@ class PodLogs:
         if not numbers:
             return None
         log = self._logs.get((container, numbers[-1]))
-        return log or ContainerLog.ended(directory / f"{numbers[-1]}.log", self._clock)
+        return log or ContainerLog.ended(f"{directory}/{numbers[-1]}.log", self._clock)
 
     def of_run(self, container: str, number: int) -> ContainerLog:
         """The log of one run, which may have ended."""
-        path = self._directory / container / f"{number}.log"
+        path = f"{self._directory}/{container}/{number}.log"
         return self._logs.get((container, number)) or ContainerLog.ended(path, self._clock)
 
     def remove(self) -> None:

@@ -12,7 +12,6 @@ from podwire.emulator.shell.processes import Processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from pathlib import Path
 
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.content import PodContent
@@ -49,6 +48,6 @@ class NodeRuntime:
     # Called when a pod has got its sandbox, and when that is gone.
     on_sandbox: Callable[[PodSpec], None] = lambda pod: None
 
-    def pod_logs(self, pod: PodSpec) -> Path:
+    def pod_logs(self, pod: PodSpec) -> str:
         """The directory of a pod's logs."""
         return pod_logs(self.config.state_dir, pod.namespace, pod.name, pod.uid)
