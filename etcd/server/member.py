@@ -36,8 +36,10 @@ if TYPE_CHECKING:
 WORK_SLICE_S = 0.003
 # Pause between slices of a snapshot (about a millisecond each), for other requests.
 SNAPSHOT_PAUSE_S = 0.001
-# A shorter log is not worth a snapshot, not even after a compaction.
-MIN_LOG_BYTES = 256 * 1024
+# After a compaction a log is worth a snapshot if it has so many bytes, and this share of the last
+# one's.
+MIN_LOG_BYTES = 64 * 1024
+MIN_LOG_SHARE = 0.1
 
 
 class Caller(Protocol):
@@ -225,8 +227,9 @@ class Member:
         """A compaction has ended: free the memory of the history, and the log that has it."""
         trim()
         storage = self.storage
-        # A snapshot costs as much as the log that it replaces, at most.
-        if storage is not None and storage.log_bytes > max(MIN_LOG_BYTES, storage.snapshot_size):
+        if storage is not None and storage.log_bytes > max(
+            MIN_LOG_BYTES, MIN_LOG_SHARE * storage.snapshot_size
+        ):
             self._snapshot_wanted.set()
 
     def _after_append(self, storage: Storage) -> None:
