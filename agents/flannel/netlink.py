@@ -223,10 +223,11 @@ class FlannelKernel:
         self._written[rules.chain] = self._specs(rules.table, rules.chain)
 
     def _specs(self, table: str, chain: str) -> tuple[RuleSpec, ...]:
-        found = self._ns.netfilter.tables.get(table)
-        if found is None or chain not in found.chains:
+        # Not ``tables``: kube-proxy would write what may wait, and none of that is flannel's.
+        found = self._ns.netfilter.made_tables.get(table)
+        if found is None or chain not in found.present:
             return ()
-        return tuple(rule.spec for rule in found.chains[chain].rules)
+        return tuple(rule.spec for rule in found.present[chain].rules)
 
     def _read_chain(self, table: str, chain: str) -> list[str]:
         return [spec.save() for spec in self._specs(table, chain)]

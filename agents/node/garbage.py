@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 # How often to look whether there is work, and the processor time that a node uses meanwhile if
-# there is any.  Of a hundred that start on two processors each gets as much; an idle one needs a
+# there is any.  Of a hundred that share one processor each gets twice as much; an idle one needs a
 # tenth of it.
 PERIOD_S: Final = 10.0
-WORK_S: Final = 0.2
+WORK_S: Final = 0.05
 # More new objects than this are collected although there was no work: an idle node's heartbeats
 # leave a few each.
 MAX_NEW: Final = 700

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from podwire.agents.flannel.core.backend import desired_link, link_actions
 from podwire.agents.flannel.core.config import NetworkConfig, parse_network_config
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
+from podwire.agents.flannel.core.rules import masquerade_rules
 from podwire.agents.flannel.core.view import LeaseView
 from podwire.agents.flannel.netlink import FlannelKernel
 from podwire.agents.flannel.programming import LeaseProgrammer
@@ -111,3 +112,19 @@ def test_only_the_backend_of_plain_routes_puts_removed_ones_back(kind: str, back
     root.route_del(route)
     node.programmer.repair(node.view)
     assert (route in root.routes()) == back
+
+
+def test_a_look_at_the_rules_lets_kube_proxy_s_changes_wait_and_finds_a_flush() -> None:
+    root = Node().kernel.root
+    access, rules = FlannelKernel(root), masquerade_rules(NETWORK.network, OWN)
+    access.ensure_rules(rules)
+    whole = root.netfilter.snapshot()
+    written: list[bool] = []
+    root.netfilter.postpone(lambda: written.append(True))
+    for _ in range(2):
+        access.ensure_rules(rules)
+    assert not written
+    root.netfilter.restore("*nat\n-F POSTROUTING\nCOMMIT\n")
+    assert written
+    access.ensure_rules(rules)
+    assert root.netfilter.snapshot() == whole
