@@ -49,6 +49,8 @@ class NodeLoop:
         self._acted: dict[str, str] = {}
         # The nodes that are Ready.
         self._ready: dict[str, None] = {}
+        # Those whose last status acted upon is another one.
+        self._ailing: dict[str, None] = {}
         self._queue = context.queue(self._reconcile)
         self._nodes.add_handler(self._on_node)
         self._leases.add_handler(self._on_lease)
@@ -59,6 +61,7 @@ class NodeLoop:
             assert old is not None
             self._heartbeats.forget(name_of(old))
             self._ready.pop(name_of(old), None)
+            self._ailing.pop(name_of(old), None)
             if self._acted.pop(name_of(old), None) is not None:
                 self._context.emit(node_event(old, "RemovingNode"))
             return
@@ -105,14 +108,18 @@ class NodeLoop:
                 await context.do(action)
         status = ready_status(node)
         self._acted[name] = status
+        if status == "True":
+            self._ailing.pop(name, None)
+        else:
+            self._ailing[name] = None
         if status != before and "True" in (status, before):
             self._tell_readiness(node)
         if before not in (None, status):
             if before == "True":
                 self._context.emit(node_event(node, "NodeNotReady"))
             # The rate of evictions depends on the number of nodes that are not ready.
-            for other, other_status in self._acted.items():
-                if other_status != "True" and other != name:
+            for other in self._ailing:
+                if other != name:
                     self._queue.add(other)
         wait_s = await self._taint(node, monotonic)
         # Once a kubelet sends heartbeats again, it also reports its pods itself.
