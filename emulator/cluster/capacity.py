@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 SERVERS: Final = 4
 SERVERS_BYTES: Final = 150_000_000
 # What a node takes, and what each other node adds to it; see docs/figures.md.
-NODE_BYTES: Final = 13_000_000
-PEER_BYTES: Final = 3_000
+NODE_BYTES: Final = 14_700_000
+PEER_BYTES: Final = 4_400
 
 
 class Room(NamedTuple):

@@ -74,11 +74,12 @@ async def etcd() -> Row:
 
 
 def rows(ours: Tree) -> Iterator[Row]:
-    """All of them; the largest cluster takes 15 GB of memory."""
+    """All of them; the largest cluster takes 19 GB of memory."""
     yield small_start(ours)
     yield from bench_nodes.rows(ours, 100, idle=True)
     yield from bench_nodes.rows(ours, 300)
     yield from bench_nodes.rows(ours, 1000)
+    calico(ours, 1)  # compiles its modules
     yield calico(ours, 30, with_bird=True)
     yield calico(ours, 100)
     yield from bench_growth.rows(ours, 1000, 30, changes=False)
