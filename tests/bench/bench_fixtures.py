@@ -4,7 +4,7 @@
 
 Both are measured in turns, in seconds and in processor seconds: other work on the machine changes
 the former, and the ratio of the latter hardly.  TESTS (20) is how many tests have a fresh cluster
-in the run of pytest with two workers; 200 take ten minutes.
+in the run of pytest with two workers.
 """
 
 from __future__ import annotations
@@ -37,6 +37,8 @@ ROUNDS = 5
 SHARED_TESTS = 10
 WORKERS = 2
 DEFAULT_TESTS = 20
+# Of the first release no more are run: they are all alike.
+MAX_THEIRS = 30
 FRESH = """
     import pytest
 
@@ -187,13 +189,15 @@ def many_tests(first: Tree, tests: int) -> None:
     def up_and_down(number: int) -> None:
         first.up_and_down(2, f"bench-{number}")
 
+    sample = min(tests, MAX_THEIRS)
+
     def run_theirs() -> None:
         with ThreadPoolExecutor(WORKERS) as pool:
-            list(pool.map(up_and_down, range(tests)))
+            list(pool.map(up_and_down, range(sample)))
 
-    theirs = cost_of(run_theirs)
+    theirs = Cost(*(each * tests / sample for each in cost_of(run_theirs)))
     print(f"{tests} tests with 2 nodes each, {WORKERS} workers: {ours}; left behind: {left}")
-    print(f"as many podwire up and down of {FIRST_RELEASE}: {theirs}; {ours.ratio(theirs)}")
+    print(f"as many up and down of {FIRST_RELEASE}, from {sample}: {theirs}; {ours.ratio(theirs)}")
 
 
 def death_of_a_node() -> None:
