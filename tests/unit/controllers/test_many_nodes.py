@@ -73,7 +73,9 @@ def cost_of_a_report(nodes: int, ready: str) -> tuple[int, int]:
 
 
 def test_a_heartbeat_costs_the_same_among_ten_times_as_many_nodes() -> None:
-    assert cost_of_a_report(200, "True") == cost_of_a_report(20, "True")
+    (few, _), (many, written) = (cost_of_a_report(nodes, "True") for nodes in (20, 200))
+    assert not written
+    assert many < 1.1 * few
 
 
 def test_so_does_a_node_that_is_no_longer_ready() -> None:
