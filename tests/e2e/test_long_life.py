@@ -41,6 +41,6 @@ def test_many_changes_leave_memory_and_disk_as_they_were(podwire: Podwire) -> No
     first, last = asyncio.run(live())
     for role, kib in last.memory.items():
         assert kib < 1.1 * first.memory[role], (first, last)
-    # All changes were 67 MB; the log may have up to a snapshot's size, and room for more.
-    assert last.disk < 2.5 * first.disk, (first, last)
+    # All changes were 67 MB; a log of a tenth of the snapshot may stay, in whole blocks.
+    assert last.disk < 1.2 * first.disk, (first, last)
     assert all(node["restarts"] == 0 for node in podwire.status()["nodes"])
