@@ -29,6 +29,9 @@ if TYPE_CHECKING:
 # Clients of one UDP NodePort that can get replies; a new one beyond it replaces the oldest.  An
 # entry is of no use after conntrack's UDP timeout.
 MAX_UDP_CLIENTS: Final = 1024
+# Datagrams of a new client that wait for its emulated socket, which takes two steps of the loop.
+# More are dropped, as from Linux's queue of a neighbour that is not resolved yet.
+MAX_EARLY_DATAGRAMS: Final = 101
 # When a port is tried again that another program uses, or for which no file was left.
 RETRY_S: Final = 1.0
 # Where only root may take ports below 1024, they are opened so much higher: 80 is 8080.
@@ -256,7 +259,7 @@ class _UdpClient(asyncio.DatagramProtocol):
     def send(self, data: bytes) -> None:
         if self._emulated is not None:
             self._emulated.sendto(data)
-        else:
+        elif len(self._pending) < MAX_EARLY_DATAGRAMS:
             self._pending.append(data)
 
     def close(self) -> None:

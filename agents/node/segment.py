@@ -11,11 +11,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.netstack.devices.underlay import Egress
+from podwire.emulator.netstack.devices.underlay import Egress, Whole
 from podwire.emulator.netstack.packet import TCP, UDP
 from podwire.emulator.wire import ipv4
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.netstack.devices.underlay import Underlay
 
 _UDP_HEADER: Final = 8
@@ -32,6 +34,10 @@ class Segment:
         self._remote: set[int] = set()
         self.receive_vxlan = eth0.receive_vxlan
         self.receive_carrier = eth0.receive_carrier
+        self.receive_whole = eth0.receive_whole
+        self.takes_whole: Callable[[int], bool] = eth0.takes_whole
+        eth0.takes_whole = lambda ip: ip in self._local or self.takes_whole(ip)
+        outside.takes_whole = lambda ip: True
 
     def add_local(self, ip: int, mac: bytes) -> None:
         """Add an address of ``outside``, so that ``eth0`` can resolve it by ARP."""
@@ -55,14 +61,14 @@ class Segment:
             self._eth0.peer_del(ip)
 
     @property
-    def egress(self) -> list[Egress]:
+    def egress(self) -> list[Egress | Whole]:
         """Packets from ``eth0`` for remote nodes; those for ``outside`` are delivered here."""
         pending = self._eth0.egress
         if self._shared and pending:
             leaving = []
             for item in pending:
                 if self._is_for_server(item):
-                    self._outside.receive_carrier(item.payload, item.segment_size)
+                    _deliver(item, self._outside)
                 else:
                     leaving.append(item)
             pending[:] = leaving
@@ -73,14 +79,14 @@ class Segment:
                     # The gateway and the relays have one MAC, so the packet may be for any of them.
                     forwarded = self._forwarded_by_gateway(item)
                     if forwarded is None:
-                        self._outside.receive_carrier(item.payload, item.segment_size)
+                        _deliver(item, self._outside)
                         continue
                     item = forwarded
                 leaving.append(item)
             pending[:] = leaving
         return pending
 
-    def _is_for_server(self, item: Egress) -> bool:
+    def _is_for_server(self, item: Egress | Whole) -> bool:
         """True for TCP to a port that ``outside`` has at a remote node's address."""
         packet = item.payload
         start = (packet[0] & 15) * 4 if packet else 0
@@ -91,7 +97,7 @@ class Segment:
         ip = int.from_bytes(packet[16:20], "big")
         return (ip, int.from_bytes(packet[start + 2 : start + 4], "big")) in self._shared
 
-    def _forwarded_by_gateway(self, item: Egress) -> Egress | None:
+    def _forwarded_by_gateway(self, item: Egress | Whole) -> Egress | None:
         """Forward packets for a node of another subnet, like the gateway.
 
         Return None if they are not for such a node, or if ``outside`` must handle them.
@@ -102,14 +108,22 @@ class Segment:
         # A batch belongs to one flow, so that checking its first packet is enough.
         if peer not in self._remote or item.payload[8] <= 1:
             return None
-        return forward(item, peer, self._eth0.vxlan_port)
+        batch = item.in_pieces() if isinstance(item, Whole) else item
+        return forward(batch, peer, self._eth0.vxlan_port)
 
     def deliver_from_outside(self) -> None:
         """Deliver all packets from ``outside`` to ``eth0``, its only neighbour."""
         pending = list(self._outside.egress)
         self._outside.egress.clear()
         for item in pending:
-            self._eth0.receive_carrier(item.payload, item.segment_size)
+            _deliver(item, self._eth0)
+
+
+def _deliver(item: Egress | Whole, device: Underlay) -> None:
+    if isinstance(item, Whole):
+        device.receive_whole(0, item)
+    else:
+        device.receive_carrier(item.payload, item.segment_size)
 
 
 def forward(item: Egress, peer: int, vxlan_port: int) -> Egress:

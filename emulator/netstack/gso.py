@@ -8,7 +8,8 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.netstack.packet import TCP
+from podwire.emulator.netstack.packet import IPIP, TCP
+from podwire.emulator.wire import ipv4, vxlan
 from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
 
 if TYPE_CHECKING:
@@ -17,6 +18,11 @@ if TYPE_CHECKING:
 FIN, PSH, ACK, CWR = 0x01, 0x08, 0x10, 0x80
 # A super-segment's total length is a 16-bit field (GSO_LEGACY_MAX_SIZE).
 MAX_LENGTH: Final = 65535
+# The least payload of a piece (TCP_MIN_SND_MSS), which bounds their number.
+MIN_SIZE: Final = 48
+# VXLAN header and inner Ethernet header: what precedes the inner packet.
+VXLAN_PREFIX: Final = vxlan.HEADER_LEN + 14
+_UDP_HEADER: Final = 8
 
 _LENGTH_IDENT = struct.Struct("!HH")
 
@@ -97,6 +103,54 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
             return out
         ident = (ident + 1) & 0xFFFF
         seq = (seq + size) & 0xFFFFFFFF
+
+
+def outer_segments(data: bytes, gso_size: int) -> list[bytes]:
+    """Cut a super-segment that may be inside IP in IP or VXLAN; outer headers are numbered."""
+    if data[9] == TCP:
+        return segments(data, gso_size)
+    header_len = (data[0] & 15) * 4
+    header, first = data[:header_len], int.from_bytes(data[4:6], "big")
+    if data[9] == IPIP:
+        frag = int.from_bytes(data[6:8], "big")
+        return [
+            ipv4.with_total_length(header, header_len + len(inner), (first + number) & 0xFFFF, frag)
+            + inner
+            for number, inner in enumerate(segments(data[header_len:], gso_size))
+        ]
+    start = header_len + _UDP_HEADER + VXLAN_PREFIX
+    ports, prefix = data[header_len : header_len + 4], data[header_len + 6 : start]
+    out = []
+    for number, inner in enumerate(segments(data[start:], gso_size)):
+        total = start + len(inner)
+        head = ipv4.with_total_length(header, total, (first + number) & 0xFFFF, 0)
+        length = (total - header_len).to_bytes(2, "big")
+        out.append(b"".join((head, ports, length, prefix, inner)))
+    return out
+
+
+def has_plain_header(data: bytes, at: int) -> bool:
+    """True if ``data[at:]`` is one valid IPv4 packet without options that is no fragment."""
+    return (
+        len(data) >= at + 20
+        and data[at] == 0x45
+        and data[at + 2] << 8 | data[at + 3] == len(data) - at
+        and not (data[at + 6] & 0x3F or data[at + 7])
+        and not int.from_bytes(data[at : at + 20], "big") % 0xFFFF
+    )
+
+
+def is_super_segment(data: bytes, at: int, gso_size: int) -> bool:
+    """True if ``data[at:]`` is TCP with DF and a plain header that would be cut into several."""
+    if len(data) < at + 40 or not has_plain_header(data, at):
+        return False
+    tcp_len = (data[at + 32] >> 4) * 4
+    return (
+        data[at + 9] == TCP
+        and data[at + 6] == 0x40
+        and tcp_len >= 20
+        and MIN_SIZE <= gso_size < len(data) - at - 20 - tcp_len
+    )
 
 
 def joined(first: bytes, payloads: Sequence[bytes], last_flags: int) -> bytes:

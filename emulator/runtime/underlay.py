@@ -3,6 +3,10 @@
 ``KernelDriver`` runs any kernel on an event loop; ``UnderlayDriver`` adds the underlay: VXLAN
 datagrams on the node's port 8472, everything else that crosses the emulated physical network as
 whole IPv4 packets to its carrier port.
+
+To a sibling, a node of the same program on the same machine, a TCP super-segment goes uncut and
+without its checksum: as one datagram to the carrier port, behind ``WHOLE``.  While a program of the
+machine captures the loopback, each packet is a datagram of its own.
 """
 
 from __future__ import annotations
@@ -10,18 +14,21 @@ from __future__ import annotations
 import asyncio
 import errno
 import functools
+import struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from podwire.emulator.addr import format_ip
 from podwire.emulator.errors import UsageError
+from podwire.emulator.netstack.devices.underlay import Whole
 from podwire.emulator.runtime.held_ports import HeldPorts
+from podwire.emulator.runtime.sniffers import Sniffers
 from podwire.emulator.runtime.underlay_socket import UnderlaySocket
 
 if TYPE_CHECKING:
     from collections.abc import Callable, MutableSequence
 
     from podwire.emulator.runtime.guard import Guard, Senders
-    from podwire.emulator.runtime.underlay_socket import Address
+    from podwire.emulator.runtime.underlay_socket import Address, Batch
 
 VXLAN_PORT: Final = 8472  # the Linux kernel's default, not IANA's 4789
 CARRIER_PORT: Final = 8473
@@ -35,6 +42,10 @@ SOURCE_PORT_TRIES: Final = 100
 # iteration cannot send meanwhile.
 MAX_RECEIVES_PER_TURN: Final = 64
 MAX_BYTES_PER_TURN: Final = 128 * 1024
+# WHOLE_MARK, with which no IPv4 packet begins; whether it is VXLAN; its source port; the size of
+# the pieces.
+WHOLE: Final = struct.Struct("!B?HH")
+WHOLE_MARK: Final = 0x0F
 
 
 class Egress(Protocol):
@@ -55,6 +66,9 @@ class Egress(Protocol):
 class UnderlayDevice(Protocol):
     """The emulated NIC, as the driver sees it."""
 
+    # The driver sets it.
+    takes_whole: Callable[[int], bool]
+
     @property
     def egress(self) -> MutableSequence[Any]:
         """What waits to be sent (``Egress``); the driver clears it."""
@@ -64,6 +78,8 @@ class UnderlayDevice(Protocol):
     ) -> None: ...
 
     def receive_carrier(self, payload: bytes, segment_size: int) -> None: ...
+
+    def receive_whole(self, src_ip: int, item: Whole) -> None: ...
 
     def peer_set(self, ip: int, mac: bytes) -> None: ...
 
@@ -190,6 +206,7 @@ class UnderlayDriver:
         on_unknown_source: Callable[[Address, bytes], None] | None = None,
         guard: Guard | None = None,
         is_node: Callable[[str], bool] = lambda host: False,
+        is_sibling: Callable[[str], bool] | None = None,
     ) -> None:
         """``host`` is the node's underlay address; port 0 takes a free one.
 
@@ -201,12 +218,17 @@ class UnderlayDriver:
         If it adds the peer with ``set_peer``, the packet is accepted, else dropped.
 
         ``guard`` drops what other users of the machine send; for ``is_node`` see its ``senders``.
+        ``is_sibling`` says whether a real address is that of a node which runs this very program.
         """
         self._device = device
+        self._is_sibling = is_sibling
+        # Its answers, for the peers that were sent much.
+        self._siblings: dict[int, bool] = {}
         self._host = host
         self._ports = (vxlan_port, carrier_port)
         self._loop = loop or asyncio.get_running_loop()
         self._offload = offload
+        self._sniffers = Sniffers(self._loop.time)
         self._driver = KernelDriver(kernel, loop=self._loop, drain=self._send_egress)
         self._peers: dict[int, Peer] = {}
         self._shared = shared_host
@@ -245,6 +267,8 @@ class UnderlayDriver:
         self._by_port = {sock.address[1]: sock for sock in self._sources}
         self._loop.add_reader(self._vxlan.fileno(), self._read_vxlan, self._vxlan)
         self._loop.add_reader(self._carrier.fileno(), self._read_carrier, self._carrier)
+        if self._is_sibling is not None and self._offload:
+            self._device.takes_whole = self._takes_whole
         self._driver.start()
 
     def _open(self, port: int, *, is_held: bool = False) -> UnderlaySocket:
@@ -374,6 +398,7 @@ class UnderlayDriver:
     def del_peer(self, ip: int) -> None:
         """Forget a node; nothing if it is not known."""
         peer = self._peers.pop(ip, None)
+        self._siblings.pop(ip, None)
         if peer is not None:
             for origin in self._origins_of(peer):
                 del self._origins[origin]
@@ -388,17 +413,26 @@ class UnderlayDriver:
 
     # -- moving bytes --------------------------------------------------------------------------
 
+    def _takes_whole(self, ip: int) -> bool:
+        is_sibling = self._siblings.get(ip)
+        if is_sibling is None:
+            if (peer := self._peers.get(ip)) is None or self._is_sibling is None:
+                return False
+            host = peer.carrier[0]
+            is_sibling = self._siblings[ip] = _is_loopback(host) and self._is_sibling(host)
+        return is_sibling and not self._sniffers.are_there()
+
     def _send_egress(self) -> None:
         egress = self._device.egress
         if not egress:
             return
-        pending: list[Egress] = list(egress)
+        pending: list[Egress | Whole] = list(egress)
         egress.clear()
         for item in pending:
             peer = self._peers.get(item.dst_ip)
             if peer is None:
                 self._unknown_sent += 1
-            elif item.kind == "vxlan":
+            elif item.kind == "vxlan" and not isinstance(item, Whole):
                 sock = self._by_port.get(item.src_port) or self._sources[0]
                 self._send(sock, peer.vxlan, item)
             elif self._carrier is not None:
@@ -406,8 +440,13 @@ class UnderlayDriver:
                 sock = self._carrier if self._held is None else self._sources[0]
                 self._send(sock, peer.carrier, item)
 
-    def _send(self, sock: UnderlaySocket, to: Address, item: Egress) -> None:
-        sock.send(to, item.payload, item.segment_size)
+    def _send(self, sock: UnderlaySocket, to: Address, item: Egress | Whole) -> None:
+        if isinstance(item, Whole):
+            head = WHOLE.pack(WHOLE_MARK, item.kind == "vxlan", item.src_port, item.gso_size)
+            sock.send(to, head + item.payload, 0)
+        else:
+            is_seen = item.segment_size > 0 and self._sniffers.are_there()
+            sock.send(to, item.payload, item.segment_size, one_by_one=is_seen)
         if sock.backlogged:
             self._loop.add_writer(sock.fileno(), self._write, sock)
 
@@ -451,8 +490,22 @@ class UnderlayDriver:
             origin = source if self._shared else source[0]
             if origin not in origins and self._on_unknown_source is not None:
                 self._on_unknown_source(source, batch.payload)
-            if origin in origins:
-                receive(batch.payload, batch.segment_size)
-            else:
+            if origin not in origins:
                 self._unknown_received += 1
+            elif _is_whole(batch):
+                _, is_vxlan, port, gso_size = WHOLE.unpack_from(batch.payload)
+                kind, payload = "vxlan" if is_vxlan else "carrier", batch.payload[WHOLE.size :]
+                self._device.receive_whole(origins[origin], Whole(0, kind, payload, gso_size, port))
+            else:
+                receive(batch.payload, batch.segment_size)
         self._driver.wake()
+
+
+def _is_loopback(host: str) -> bool:
+    return host.startswith("127.")
+
+
+def _is_whole(batch: Batch) -> bool:
+    """Only what comes from this machine may be without a checksum."""
+    payload = batch.payload
+    return len(payload) > WHOLE.size and payload[0] == WHOLE_MARK and _is_loopback(batch.source[0])

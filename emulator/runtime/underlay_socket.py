@@ -125,7 +125,9 @@ class UnderlaySocket:
         """Something waits for the kernel's send buffer: call ``flush`` when it is writable."""
         return bool(self._queue)
 
-    def send(self, to: Address, payload: bytes, segment_size: int) -> None:
+    def send(
+        self, to: Address, payload: bytes, segment_size: int, *, one_by_one: bool = False
+    ) -> None:
         """Send a datagram, or with ``segment_size`` > 0 a batch; never raises.
 
         If the kernel's buffer is full, it waits in a bounded queue.  If that is full too, or the
@@ -134,7 +136,7 @@ class UnderlaySocket:
         if segment_size <= 0 or segment_size >= len(payload):
             self._send_or_queue(to, payload, 0)
             return
-        if not self.gso or segment_size >= self._segment_limit:
+        if one_by_one or not self.gso or segment_size >= self._segment_limit:
             for start in range(0, len(payload), segment_size):
                 self._send_or_queue(to, payload[start : start + segment_size], 0)
             return

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.addr import format_ip
+from podwire.emulator.netstack.devices.underlay import Whole
 from podwire.emulator.runtime.underlay import KernelDriver
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ class Segment:
 
         def drain() -> None:
             for item in device.take_egress():
-                self._send(host, ip, item)
+                self._send(host, ip, item.in_pieces() if isinstance(item, Whole) else item)
 
         driver = KernelDriver(kernel, loop=self._world.loop, drain=drain)
         for other in self._ports.values():

@@ -9,6 +9,7 @@ import random
 from typing import TYPE_CHECKING
 
 from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.netstack.devices.underlay import Whole
 from podwire.emulator.netstack.ip.fib import Route
 from podwire.emulator.netstack.kernel import Kernel
 
@@ -22,13 +23,16 @@ MAX_TURNS = 1000
 class Segment:
     """A network segment of nodes 172.17.4.201, .202 … with flannel's vxlan between them."""
 
-    def __init__(self, nodes: int = 2) -> None:
+    def __init__(self, nodes: int = 2, *, whole: bool = False) -> None:
+        """``whole``: they send each other super-segments uncut."""
+        self.wholes = 0
         self.now = 0.0
         self.lost: list[str] = []
         self.kernels: list[Kernel] = []
         self.down: set[int] = set()
         for number in range(nodes):
             self.kernels.append(self._make(number))
+            self.kernels[-1].root.device("eth0").takes_whole = lambda ip: whole
         for number in range(nodes):
             for other in range(nodes):
                 if other != number:
@@ -106,7 +110,10 @@ class Segment:
         if not 0 <= other < len(self.kernels) or other in self.down:
             return
         nic = self.kernels[other].root.device("eth0")
-        if item.kind == "vxlan":
+        if isinstance(item, Whole):
+            self.wholes += 1
+            nic.receive_whole(self.node_ip(number), item)
+        elif item.kind == "vxlan":
             nic.receive_vxlan(self.node_ip(number), item.src_port, item.payload, item.segment_size)
         else:
             nic.receive_carrier(item.payload, item.segment_size)

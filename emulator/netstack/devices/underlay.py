@@ -9,6 +9,9 @@ Packets to send collect in ``egress``; received ones are given to ``receive_vxla
 ``receive_carrier``.  Both are batches of equal datagrams back to back, as UDP_SEGMENT and UDP_GRO
 carry them.  ``vxlan_port`` is 4789 on nodes with Calico's VXLAN; datagrams to any other VXLAN port
 go to the carrier port.
+
+A TCP super-segment is cut here, unless ``takes_whole`` allows it for its peer and the wire has no
+fault.  Then ``egress`` has a ``Whole``, which that peer gives to ``receive_whole``.
 """
 
 from __future__ import annotations
@@ -21,12 +24,14 @@ from podwire.emulator.errors import WireError
 from podwire.emulator.netstack import gso
 from podwire.emulator.netstack.devices.base import Device
 from podwire.emulator.netstack.flow_cache.log import FlowLog, FlowOutput
-from podwire.emulator.netstack.packet import IPIP, TCP, UDP, Drop, DropReason
+from podwire.emulator.netstack.packet import IPIP, UDP, Drop, DropReason
 from podwire.emulator.netstack.skb import Skb
 from podwire.emulator.wire import arp, ipv4, udp, vxlan
 from podwire.emulator.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.netstack.devices.wire import Wire
     from podwire.emulator.netstack.netns import NetNs
 
@@ -35,7 +40,9 @@ if TYPE_CHECKING:
 MAX_EGRESS: Final = 4096
 _UDP_HEADER: Final = 8
 # VXLAN header and inner Ethernet header: what precedes the inner packet.
-VXLAN_PREFIX: Final = vxlan.HEADER_LEN + 14
+VXLAN_PREFIX: Final = gso.VXLAN_PREFIX
+# The longest UDP payload, less room for what the driver writes before it.
+MAX_WHOLE_BYTES: Final = 65507 - 8
 
 
 class Egress(NamedTuple):
@@ -51,6 +58,42 @@ class Egress(NamedTuple):
     src_port: int = 0
 
 
+class Whole(NamedTuple):
+    """An ``Egress`` that is not cut yet: a TCP super-segment, which has no checksum."""
+
+    dst_ip: int
+    kind: str
+    payload: bytes
+    gso_size: int
+    src_port: int = 0
+
+    def in_pieces(self) -> Egress:
+        """The same as a wire carries it: within the MTU, and with checksums."""
+        payload = self.payload
+        if self.kind == "vxlan":
+            pieces = gso.segments(payload[VXLAN_PREFIX:], self.gso_size, payload[:VXLAN_PREFIX])
+        else:
+            pieces = gso.outer_segments(payload, self.gso_size)
+        size = len(pieces[0]) if len(pieces) > 1 else 0
+        return Egress(self.dst_ip, self.kind, b"".join(pieces), size, self.src_port)
+
+    def is_plain(self) -> bool:
+        """Whether ``receive_whole`` takes it."""
+        payload = self.payload
+        if len(payload) > MAX_WHOLE_BYTES:
+            return False
+        if self.kind == "vxlan":
+            is_ipv4 = payload[VXLAN_PREFIX - 2 : VXLAN_PREFIX] == b"\x08\x00"
+            return is_ipv4 and gso.is_super_segment(payload, VXLAN_PREFIX, self.gso_size)
+        if gso.has_plain_header(payload, 0) and payload[9] == IPIP:
+            return gso.is_super_segment(payload, ipv4.HEADER_LEN, self.gso_size)
+        return gso.is_super_segment(payload, 0, self.gso_size)
+
+
+def _nobody(ip: int) -> bool:
+    return False
+
+
 class Underlay(Device):
     """The NIC; see the module's text."""
 
@@ -63,11 +106,13 @@ class Underlay(Device):
     ) -> None:
         super().__init__(ns, name, mac)
         self.vxlan_port = vxlan_port
-        self.egress: list[Egress] = []
+        self.egress: list[Egress | Whole] = []
         self.peers: dict[int, bytes] = {}
         self._by_mac: dict[bytes, int] = {}
         # None while all packets arrive at once.
         self.wire: Wire | None = None
+        # Whether a peer can be sent super-segments now.
+        self.takes_whole: Callable[[int], bool] = _nobody
 
     # -- peers -----------------------------------------------------------------------------------
 
@@ -87,7 +132,7 @@ class Underlay(Device):
 
     # -- out -------------------------------------------------------------------------------------
 
-    def take_egress(self) -> list[Egress]:
+    def take_egress(self) -> list[Egress | Whole]:
         """Return what waits to be sent, and empty the queue."""
         taken = list(self.egress)
         self.egress.clear()
@@ -110,11 +155,17 @@ class Underlay(Device):
                 return drop
         return None
 
+    def push_whole(self, item: Whole, skb: Skb | None = None) -> Drop | None:
+        """Queue a super-segment, or its pieces."""
+        if self.wire is None and item.is_plain() and self.takes_whole(item.dst_ip):
+            return self._queue(item)
+        return self.push(item.in_pieces(), skb)
+
     def _queue_late(self, item: Egress) -> None:
         if drop := self._queue(item):
             self.ns.count_drop(drop, None)
 
-    def _queue(self, item: Egress) -> Drop | None:
+    def _queue(self, item: Egress | Whole) -> Drop | None:
         if len(self.egress) >= MAX_EGRESS:
             return Drop(DropReason.QUEUE_FULL, f"{self.name}: {MAX_EGRESS} batches wait")
         self.egress.append(item)
@@ -124,40 +175,10 @@ class Underlay(Device):
     def _tap(self, skb: Skb, outbound: bool) -> None:
         """Show captures what the wire carries: a super-segment in pieces."""
         if skb.gso_size:
-            for data in self._cut(skb.data, skb.gso_size):
+            for data in gso.outer_segments(skb.data, skb.gso_size):
                 super()._tap(Skb(skb.dst, skb.src, skb.ethertype, data), outbound)
         else:
             super()._tap(skb, outbound)
-
-    def _cut(self, data: bytes, gso_size: int) -> list[bytes]:
-        """Cut an outer packet that holds a super-segment into outer packets."""
-        header_len = (data[0] & 15) * 4
-        if data[9] == TCP:
-            return gso.segments(data, gso_size)
-        if data[9] == IPIP:
-            return self._cut_inner(data, header_len, gso_size)
-        start = header_len + _UDP_HEADER + VXLAN_PREFIX
-        out = []
-        for number, inner in enumerate(gso.segments(data[start:], gso_size)):
-            total = start + len(inner)
-            ident = (int.from_bytes(data[4:6], "big") + number) & 0xFFFF
-            head = ipv4.with_total_length(data[:header_len], total, ident, 0)
-            length = (total - header_len).to_bytes(2, "big")
-            ports = data[header_len : header_len + 4]
-            prefix = data[header_len + 6 : start]
-            out.append(b"".join((head, ports, length, prefix, inner)))
-        return out
-
-    @staticmethod
-    def _cut_inner(data: bytes, header_len: int, gso_size: int) -> list[bytes]:
-        """Cut an IP-in-IP packet (inet_gso_segment: each piece has the outer header, numbered)."""
-        header, first = data[:header_len], int.from_bytes(data[4:6], "big")
-        frag = int.from_bytes(data[6:8], "big")
-        return [
-            ipv4.with_total_length(header, header_len + len(inner), (first + number) & 0xFFFF, frag)
-            + inner
-            for number, inner in enumerate(gso.segments(data[header_len:], gso_size))
-        ]
 
     def _xmit(self, skb: Skb) -> Drop | None:
         if skb.ethertype == ETHERTYPE_ARP:
@@ -205,11 +226,9 @@ class Underlay(Device):
                 )
             else:
                 flow.cacheable = False
-        if not skb.gso_size:
-            return self.push(Egress(peer, kind, data[start:], 0, src_port), skb)
-        pieces = [piece[start:] for piece in self._cut(data, skb.gso_size)]
-        size = len(pieces[0]) if len(pieces) > 1 else 0
-        return self.push(Egress(peer, kind, b"".join(pieces), size, src_port), skb)
+        if skb.gso_size:
+            return self.push_whole(Whole(peer, kind, data[start:], skb.gso_size, src_port), skb)
+        return self.push(Egress(peer, kind, data[start:], 0, src_port), skb)
 
     def broken_link(self, ip: int) -> str:
         """See ``Device``."""
@@ -241,8 +260,27 @@ class Underlay(Device):
         finally:
             kernel.leave()
 
+    def receive_whole(self, src_ip: int, item: Whole) -> None:
+        """Take a super-segment; captures and traces see it as if the sender had cut it."""
+        kernel = self.ns.kernel
+        if not item.is_plain():
+            detail = f"{self.name}: {len(item.payload)} bytes are no TCP super-segment"
+            self.ns.count_drop(Drop(DropReason.BAD_HEADER, detail), None)
+        elif kernel.observed:
+            _, kind, payload, size, src_port = item.in_pieces()
+            if kind == "vxlan":
+                self.receive_vxlan(src_ip, src_port, payload, size)
+            else:
+                self.receive_carrier(payload, size)
+        else:
+            kernel.enter()
+            try:
+                kernel.flows.receive_whole(self, src_ip, item)
+            finally:
+                kernel.leave()
+
     def receive_vxlan_slow_path(
-        self, src_ip: int, src_port: int, payload: bytes, flow: FlowLog | None
+        self, src_ip: int, src_port: int, payload: bytes, flow: FlowLog | None, gso_size: int = 0
     ) -> None:
         """Take one VXLAN datagram through every layer."""
         ip = self.ns.address_on(self)
@@ -256,7 +294,7 @@ class Underlay(Device):
             return
         datagram = udp.Udp(src_port, self.vxlan_port, payload).emit(src_ip, ip, with_checksum=False)
         data = ipv4.build(src_ip, ip, UDP, datagram)
-        self._receive_packet(data, self.peers.get(src_ip, ZERO_MAC), flow)
+        self._receive_packet(data, self.peers.get(src_ip, ZERO_MAC), flow, gso_size)
 
     def receive_carrier(self, payload: bytes, segment_size: int) -> None:
         """Take whole IPv4 packets."""
@@ -267,17 +305,21 @@ class Underlay(Device):
         finally:
             kernel.leave()
 
-    def receive_carrier_slow_path(self, data: bytes, flow: FlowLog | None) -> None:
+    def receive_carrier_slow_path(
+        self, data: bytes, flow: FlowLog | None, gso_size: int = 0
+    ) -> None:
         """Take one packet of the carrier through every layer."""
         if len(data) < ipv4.HEADER_LEN:
             detail = f"{self.name}: {len(data)} bytes on the carrier port"
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, detail), None)
             return
         mac = self.peers.get(int.from_bytes(data[12:16], "big"), ZERO_MAC)
-        self._receive_packet(data, mac, flow)
+        self._receive_packet(data, mac, flow, gso_size)
 
-    def _receive_packet(self, data: bytes, src_mac: bytes, flow: FlowLog | None) -> None:
-        skb = Skb(self.mac, src_mac, ETHERTYPE_IPV4, data)
+    def _receive_packet(
+        self, data: bytes, src_mac: bytes, flow: FlowLog | None, gso_size: int
+    ) -> None:
+        skb = Skb(self.mac, src_mac, ETHERTYPE_IPV4, data, gso_size=gso_size)
         skb.flow = flow
         tracer = self.ns.kernel.tracer
         if tracer is not None and len(data) >= ipv4.HEADER_LEN:

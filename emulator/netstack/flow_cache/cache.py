@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.netstack.devices.underlay import VXLAN_PREFIX, Underlay
+from podwire.emulator.netstack.devices.underlay import VXLAN_PREFIX, Underlay, Whole
 from podwire.emulator.netstack.flow_cache.echo import EchoEntry
 from podwire.emulator.netstack.flow_cache.entry import FlowEntry, header_key, plain_flow
 from podwire.emulator.netstack.flow_cache.log import FlowLog
@@ -149,6 +149,35 @@ class FlowCache:
             if flow is not None:
                 self._learn(key, data, prefix, flow, outer=bool(prefix))
             position = stop
+
+    def receive_whole(self, dev: Underlay, src_ip: int, item: Whole) -> None:
+        """Take a super-segment that ``is_plain``."""
+        _, kind, payload, gso_size, src_port = item
+        is_vxlan = kind == "vxlan"
+        if is_vxlan:
+            prefix = VXLAN_PREFIX
+            key = ((dev.index, src_ip), header_key(payload, 0, prefix))
+        else:
+            prefix = OUTER_LEN if has_outer(payload, 0) else 0
+            head = outer_key(payload, 0) if prefix else b""
+            key = ((dev.index, 0), head + header_key(payload, prefix, 0))
+        flow = None
+        if self._usable() and plain_flow(payload, prefix, len(payload)):
+            entry = self._entries.get(key)
+            if entry is not None:
+                if entry.run_one(payload[prefix:], gso_size, self._kernel.clock()):
+                    self.hits += 1
+                    return
+                self._entries.pop(key, None)
+            self.misses += 1
+            flow = FlowLog(len(payload) - prefix)
+        if is_vxlan:
+            dev.receive_vxlan_slow_path(src_ip, src_port, payload, flow, gso_size)
+        else:
+            dev.receive_carrier_slow_path(payload, flow, gso_size)
+        self._kernel.drain()
+        if flow is not None:
+            self._learn(key, payload, prefix, flow, outer=bool(prefix) and not is_vxlan)
 
     # -- from sockets ----------------------------------------------------------------------------
 

@@ -10,7 +10,7 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.netstack import gso
-from podwire.emulator.netstack.devices.underlay import Egress, Underlay
+from podwire.emulator.netstack.devices.underlay import Egress, Underlay, Whole
 from podwire.emulator.netstack.flow_cache.outer import OUTER_LEN, OuterReader, OuterWriter
 from podwire.emulator.netstack.packet import ICMP, TCP, UDP, Packet
 from podwire.emulator.wire.icmpv4 import ECHO_REPLY, ECHO_REQUEST
@@ -378,7 +378,7 @@ class FlowEntry:
         return b"".join(parts)
 
     def run_one(self, data: bytes, gso_size: int, now: float) -> bool:
-        """Send a packet of a socket; False if it has to take the slow path."""
+        """Send a packet of a socket, or a super-segment; False if it has to take the slow path."""
         length = len(data)
         if gso_size:
             if 20 + (data[32] >> 4) * 4 + gso_size > self._max_length:
@@ -392,17 +392,15 @@ class FlowEntry:
         if not isinstance(receiver, Underlay):
             self._deliver(rewritten, gso_size)
             return True
-        prefix = self._prefix
-        if gso_size and length > 20 + (data[32] >> 4) * 4 + gso_size:
-            pieces = gso.segments(rewritten, gso_size, prefix)
-            if self._outer_out is not None:
-                pieces = self._outer_out.wrap(pieces)
-            payload, size = b"".join(pieces), len(pieces[0])
-        elif self._outer_out is not None:
-            payload, size = self._outer_out.wrap((rewritten,))[0], 0
+        if self._outer_out is None:
+            payload = self._prefix + rewritten
         else:
-            payload, size = prefix + rewritten, 0
-        drop = receiver.push(Egress(self._peer, self._kind, payload, size, self._src_port))
+            payload = self._outer_out.wrap_whole(rewritten, gso_size)
+        if gso_size:
+            whole = Whole(self._peer, self._kind, payload, gso_size, self._src_port)
+            drop = receiver.push_whole(whole)
+        else:
+            drop = receiver.push(Egress(self._peer, self._kind, payload, 0, self._src_port))
         if drop is not None:
             receiver.tx_dropped += 1
             receiver.ns.count_drop(drop, None)

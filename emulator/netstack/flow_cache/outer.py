@@ -105,3 +105,11 @@ class OuterWriter:
             check = ((const + total + ident) % 0xFFFF or 0xFFFF) ^ 0xFFFF
             out.append(pack(first, total, ident, middle, check, tail) + data)
         return out
+
+    def wrap_whole(self, data: bytes, gso_size: int) -> bytes:
+        """A packet behind a header; a super-segment's pieces will have the next identifications."""
+        (packet,) = self.wrap((data,))
+        if gso_size:
+            for _ in range((len(data) - 21 - (data[32] >> 4) * 4) // gso_size):
+                self._tunnel.next_ident()
+        return packet

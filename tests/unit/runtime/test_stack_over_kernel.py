@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import io
 import random
+import socket
 
 import aiohttp
 import pytest
@@ -16,6 +18,7 @@ from podwire.emulator.netstack.ip.fib import Route
 from podwire.emulator.netstack.kernel import Kernel
 from podwire.emulator.netstack.records import NeighState
 from podwire.emulator.netstack.sock.tcp_state import State
+from podwire.emulator.runtime.sniffers import Sniffers
 from podwire.emulator.runtime.stack import StackNetwork
 from podwire.emulator.runtime.stack_http import StackConnector, StackSite
 from podwire.emulator.runtime.underlay import KernelDriver, UnderlayDriver
@@ -27,7 +30,7 @@ POD_A, POD_B = "10.2.1.2", "10.2.2.2"
 class Node:
     """One node with one pod, as flannel and the CNI plugin leave it."""
 
-    def __init__(self, number: int, *, offload: bool) -> None:
+    def __init__(self, number: int, *, offload: bool, siblings: bool = False) -> None:
         self.number = number
         loop = asyncio.get_running_loop()
         self.kernel = Kernel(f"node-{number}", clock=loop.time, rng=random.Random(number))
@@ -42,6 +45,7 @@ class Node:
             vxlan_port=0,
             carrier_port=0,
             offload=offload,
+            is_sibling=lambda host: siblings,
         )
 
     @property
@@ -107,8 +111,8 @@ class Node:
 class Cluster:
     """Two such nodes that know each other."""
 
-    def __init__(self, *, offload: bool) -> None:
-        self.a, self.b = Node(0, offload=offload), Node(1, offload=offload)
+    def __init__(self, *, offload: bool, siblings: bool = False) -> None:
+        self.a, self.b = (Node(number, offload=offload, siblings=siblings) for number in (0, 1))
 
     async def start(self) -> None:
         await self.a.driver.start()
@@ -159,6 +163,46 @@ async def test_a_stream_crosses_the_overlay_both_ways(cluster: Cluster) -> None:
     assert await echoed(cluster.a.pod, POD_B, data) == data
     assert cluster.a.driver.counters().sent > 1000
     await until(lambda: [r.tcp.state for r in cluster.b.pod.sockets.sockets()] == [State.LISTEN])
+
+
+@pytest.mark.parametrize("is_captured", [False, True])
+async def test_siblings_send_whole_segments_unless_the_host_captures(
+    is_captured: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Sniffers, "are_there", lambda self: is_captured)
+    near = Cluster(offload=True, siblings=True)
+    await near.start()
+    await near.b.pod.start_server(echo, None, 7)
+    data = random.Random(1).randbytes(1_000_000)
+    assert await echoed(near.a.pod, POD_B, data) == data
+    assert (near.a.driver.counters().sent > len(data) / 1450) == is_captured
+    await near.close()
+
+
+@pytest.mark.root
+async def test_a_real_capture_of_the_loopback_sees_datagrams_within_the_mtu() -> None:
+    try:
+        capture = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800))
+    except PermissionError:
+        pytest.skip("only root can capture")
+    near = Cluster(offload=True, siblings=True)
+    lengths = []
+
+    def read() -> None:
+        with contextlib.suppress(BlockingIOError):
+            while packet := capture.recv(1 << 16, socket.MSG_DONTWAIT):
+                if packet[12:16] == socket.inet_aton(near.a.host):
+                    lengths.append(len(packet))
+
+    with capture:
+        capture.bind(("lo", 0x0800))
+        asyncio.get_running_loop().add_reader(capture, read)
+        await near.start()
+        await near.b.pod.start_server(echo, None, 7)
+        assert await echoed(near.a.pod, POD_B, bytes(200_000)) == bytes(200_000)
+        asyncio.get_running_loop().remove_reader(capture)
+    await near.close()
+    assert max(lengths) == 1500
 
 
 @pytest.mark.slow
