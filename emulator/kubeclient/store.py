@@ -54,6 +54,10 @@ class Lister:
         """Objects for which the index function gave ``value``, in order of arrival."""
         return [*self._indices[index].get(value, {}).values()]
 
+    def in_index(self, index: str, value: str) -> Collection[Object]:
+        """The same without a copy, so at no cost; it is valid until the next change."""
+        return self._indices[index].get(value, {}).values()
+
     def _index_by(self, name: str, function: IndexFunction) -> None:
         if name in self._indexers:
             return

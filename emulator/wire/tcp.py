@@ -10,7 +10,14 @@ from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
 
 HEADER_LEN: Final = 20
 PROTO: Final = 6
-FIN, SYN, RST, PSH, ACK, URG, ECE, CWR = 0x01, 0x02, 0x04, 0x08, 0x10, 0x20, 0x40, 0x80
+FIN: Final = 0x01
+SYN: Final = 0x02
+RST: Final = 0x04
+PSH: Final = 0x08
+ACK: Final = 0x10
+URG: Final = 0x20
+ECE: Final = 0x40
+CWR: Final = 0x80
 
 _HEADER = struct.Struct("!HHIIBBHHH")
 OPT_END, OPT_NOP, OPT_MSS, OPT_WSCALE, OPT_SACK_OK, OPT_SACK, OPT_TIMESTAMPS = 0, 1, 2, 3, 4, 5, 8

@@ -58,11 +58,13 @@ def plan_slices(
     rng: random.Random,
     seen: SeenPods | None = None,
     zones: Mapping[str, str] = NO_ZONES,
+    *,
+    has_others: bool = False,
 ) -> Plan:
     """Make ``current`` (the slices this controller manages) fit the Service and its pods.
 
     With ``seen``, only pods that have changed since the last time are looked at.  ``zones`` has the
-    zones of nodes that have one.
+    zones of nodes that have one.  ``has_others``: there are more slices, with other pods.
     """
     alive = [piece for piece in current if not is_deleting(piece)]
     if service is None or is_deleting(service):
@@ -89,7 +91,7 @@ def plan_slices(
             for endpoint in wanted.values():
                 _place(endpoint, zones, near)
         actions += _fill(service, ports, wanted, by_ports.get(ports, []), spare, labels, rng)
-    if not groups:
+    if not groups and not has_others:
         # A Service without pods keeps one empty slice, so that it can be told from one without
         # a controller.
         keep = spare.pop(0) if spare else None
@@ -236,3 +238,64 @@ def _ports_of(piece: Object) -> tuple[Port, ...]:
 def _uid(endpoint: Object) -> str:
     uid: str = (endpoint.get("targetRef") or {}).get("uid", "")
     return uid
+
+
+def pod_names(piece: Object | None) -> dict[str, Object]:
+    """A slice's endpoints by the names of their pods."""
+    endpoints = (piece or {}).get("endpoints") or ()
+    return {(each.get("targetRef") or {}).get("name", ""): each for each in endpoints}
+
+
+class Layout:
+    """Which pods are in which slices of one Service, and what has changed since its last plan.
+
+    A plan for a Service with many slices then needs only those that are concerned.
+    """
+
+    def __init__(self, pieces: Iterable[Object]) -> None:
+        # Names of slices by the name of a pod; it is in several only by mistake.
+        self._places: dict[str, tuple[str, ...]] = {}
+        # How many more endpoints fit, for the slices that are not full.
+        self._room: dict[str, int] = {}
+        self._changed_pods: dict[str, None] = {}
+        self._changed_slices: dict[str, None] = {}
+        for piece in pieces:
+            self.slice_changed(None, piece)
+        self._changed_pods, self._changed_slices = {}, {}
+
+    def pod_changed(self, name: str) -> None:
+        """It has come, gone or changed."""
+        self._changed_pods[name] = None
+
+    def slice_changed(self, old: Object | None, new: Object | None) -> None:
+        """By whomever; None where it is none of this Service's."""
+        name = name_of(new or old or {})
+        before, after = pod_names(old), pod_names(new if new and not is_deleting(new) else None)
+        for pod in [pod for pod in before if pod not in after]:
+            self.pod_changed(pod)
+            if others := tuple(each for each in self._places.pop(pod, ()) if each != name):
+                self._places[pod] = others
+        for pod in after:
+            if name not in (places := self._places.get(pod, ())):
+                self.pod_changed(pod)
+                self._places[pod] = (*places, name)
+        self._changed_slices[name] = None
+        self._room.pop(name, None)
+        if new is not None and not is_deleting(new) and len(after) < MAX_ENDPOINTS:
+            self._room[name] = MAX_ENDPOINTS - len(after)
+
+    def take_changes(self) -> tuple[list[str], list[str]]:
+        """The names of the slices that are concerned, and of the pods that have changed."""
+        pods, slices = self._changed_pods, self._changed_slices
+        self._changed_pods, self._changed_slices = {}, {}
+        new = 0
+        for pod in pods:
+            places = self._places.get(pod, ())
+            slices.update(dict.fromkeys(places))
+            new += not places
+        for name, room in self._room.items():
+            if new <= 0:
+                break
+            slices[name] = None
+            new -= room
+        return [*slices], [*pods]

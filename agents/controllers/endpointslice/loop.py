@@ -1,15 +1,16 @@
 """Keeps the EndpointSlices of each Service.
 
-A pod's change looks at all pods of its Services, and writes one slice of up to 100 endpoints; with
-many pods, several changes are written together (``shared/pace.py``).
+A pod's change looks at the pods of one slice, up to 100, and writes that slice, however many pods,
+Services and nodes there are; with many pods, several changes are written together
+(``shared/pace.py``).  A change of the Service or of a node's zone looks at all of its pods.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.controllers.endpointslice.core import MANAGER, plan_slices
-from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
+from podwire.agents.controllers.endpointslice.core import MANAGER, MAX_ENDPOINTS, Layout, plan_slices, pod_names
+from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME, wants_endpoints
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
@@ -18,6 +19,7 @@ from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, PODS, SE
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.agents.controllers.shared.core.actions import Plan
 
     Object = dict[str, Any]
 
@@ -41,7 +43,9 @@ class EndpointSliceLoop:
         self._slices = context.informer(ENDPOINTSLICES)
         self._slices.add_index(SERVICE_INDEX, by_service)
         self._queue = context.queue(self._reconcile)
-        self._pods = ServicePods(context, self._queue)
+        self._pods = ServicePods(context, self._queue, self._on_change)
+        # Of the Services with several slices whose last plan was carried out.
+        self._layouts: dict[str, Layout] = {}
         self._pace = Pace(context.clock.monotonic)
         self._slices.add_handler(self._on_slice)
         # Of nodes that have one.
@@ -58,26 +62,61 @@ class EndpointSliceLoop:
         self._zones.pop(name, None)
         if zone:
             self._zones[name] = zone
+        self._layouts.clear()
         for service in self._pods.services():
             self._queue.add(key_of(service))
 
+    def _on_change(self, key: str, pod: str) -> None:
+        if not pod:
+            self._layouts.pop(key, None)
+        elif layout := self._layouts.get(key):
+            layout.pod_changed(pod)
+
     def _on_slice(self, event: str, old: Object | None, new: Object | None) -> None:
-        for piece in (old, new):
-            if piece is not None:
-                for key in by_service(piece):
-                    self._queue.add(key)
+        before, after = (() if piece is None else by_service(piece) for piece in (old, new))
+        for key in dict.fromkeys((*before, *after)):
+            if layout := self._layouts.get(key):
+                layout.slice_changed(old if key in before else None, new if key in after else None)
+            self._queue.add(key)
 
     async def _reconcile(self, key: str) -> float | None:
         wait_s = self._pace.wait_s(key, lambda: self._pods.are_ready(key))
         if wait_s is not None:
             return wait_s
         service = self._pods.service(key)
-        pods = self._pods.of(service)
-        current = self._slices.lister.by_index(SERVICE_INDEX, key)
-        with self._pace.resting_after(key, len(pods)):
-            seen = self._pods.seen(key)
-            plan = plan_slices(service, pods, current, self._context.rng, seen, self._zones)
-            return await self._context.carry_out(plan)
+        current = self._slices.lister.in_index(SERVICE_INDEX, key)
+        layout = self._layouts.get(key)
+        if service is None or len(current) < 2:
+            layout = None
+        pods = self._pods.of(service) if layout is None else []
+        with self._pace.resting_after(key, len(pods) or MAX_ENDPOINTS * (len(current) - 1)):
+            if service is None or layout is None:
+                plan = self._plan_all(key, service, pods, [*current])
+            else:
+                plan = self._plan_changes(key, service, layout, len(current))
+            try:
+                return await self._context.carry_out(plan)
+            except BaseException:
+                self._layouts.pop(key, None)
+                raise
+
+    def _plan_all(
+        self, key: str, service: Object | None, pods: list[Object], current: list[Object]
+    ) -> Plan:
+        self._layouts.pop(key, None)
+        if service is not None and wants_endpoints(service) and len(current) > 1:
+            self._layouts[key] = Layout(current)
+        seen = self._pods.seen(key)
+        return plan_slices(service, pods, current, self._context.rng, seen, self._zones)
+
+    def _plan_changes(self, key: str, service: Object, layout: Layout, count: int) -> Plan:
+        slices, changed = layout.take_changes()
+        found = (self._slices.lister.get(namespace_of(service), name) for name in slices)
+        current = [piece for piece in found if piece is not None and key in by_service(piece)]
+        names = [*(name for piece in current for name in pod_names(piece)), *changed]
+        pods = self._pods.among(service, dict.fromkeys(names))
+        rng, seen, has_others = self._context.rng, self._pods.seen(key), len(current) < count
+        return plan_slices(service, pods, current, rng, seen, self._zones, has_others=has_others)
 
 
 CONTROLLER = ControllerRecord(

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.backends import SeenPods, is_headless
 from podwire.agents.controllers.shared.core.pods import is_ready
-from podwire.emulator.kubeclient.meta import key_of, labels_of, namespace_of
+from podwire.emulator.kubeclient.meta import key_of, labels_of, name_of, namespace_of
 from podwire.emulator.kubeclient.resource import PODS, SERVICES
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterable
 
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kubeclient.workqueue import WorkQueue
@@ -25,17 +25,26 @@ if TYPE_CHECKING:
 # The index of Services by one label of their selector, and that of pods by each of their labels.
 SELECTOR_INDEX = "selector"
 LABEL_INDEX = "label"
+UNREADY_INDEX = "label, not ready"
 
 
 class ServicePods:
     """Finds them, and adds a Service's key to a queue when it or its endpoints change."""
 
-    def __init__(self, context: ControllerContext, queue: WorkQueue) -> None:
+    def __init__(
+        self,
+        context: ControllerContext,
+        queue: WorkQueue,
+        on_change: Callable[[str, str], None] = lambda service, pod: None,
+    ) -> None:
+        """``on_change`` is told the Service's key and the pod's name, "" if it is the Service."""
         self._queue = queue
+        self._on_change = on_change
         self._services = context.informer(SERVICES)
         self._pods = context.informer(PODS)
         self._services.add_index(SELECTOR_INDEX, by_selector)
         self._pods.add_index(LABEL_INDEX, by_label)
+        self._pods.add_index(UNREADY_INDEX, _unready_by_label)
         self._services.add_handler(self._on_service)
         self._pods.add_handler(self._on_pod)
         # The pods that were seen behind each Service.
@@ -48,6 +57,7 @@ class ServicePods:
         assert service is not None
         if new is None:
             self._seen.pop(key_of(service), None)
+        self._on_change(key_of(service), "")
         self._queue.add(key_of(service))
 
     def seen(self, key: str) -> SeenPods:
@@ -65,6 +75,7 @@ class ServicePods:
             for value in by_label(pod):
                 for service in self._services.lister.by_index(SELECTOR_INDEX, value):
                     if service["spec"]["selector"].items() <= labels_of(pod).items():
+                        self._on_change(key_of(service), name_of(pod))
                         self._queue.add(key_of(service))
 
     def service(self, key: str) -> Object | None:
@@ -85,9 +96,20 @@ class ServicePods:
             return pods
         return [pod for pod in pods if selector <= labels_of(pod).items()]
 
+    def among(self, service: Object, names: Iterable[str]) -> list[Object]:
+        """Those of the pods with these names that a Service selects."""
+        selector, namespace = service["spec"]["selector"].items(), namespace_of(service)
+        pods = (self._pods.lister.get(namespace, name) for name in names)
+        return [pod for pod in pods if pod is not None and selector <= labels_of(pod).items()]
+
     def are_ready(self, key: str) -> bool:
-        """Whether all pods behind a Service are ready; in a roll-out, the last become so last."""
-        return all(is_ready(pod) for pod in reversed(self.of(self.service(key))))
+        """Whether all pods behind a Service are ready."""
+        service = self.service(key)
+        if service is None or not (values := by_selector(service)):
+            return True
+        selector = service["spec"]["selector"].items()
+        others = self._pods.lister.in_index(UNREADY_INDEX, values[0])
+        return not any(selector <= labels_of(pod).items() for pod in others)
 
 
 def by_selector(service: Object) -> tuple[str, ...]:
@@ -103,6 +125,10 @@ def by_label(pod: Object) -> list[str]:
     """All labels of a pod, with its namespace."""
     namespace = namespace_of(pod)
     return [f"{namespace}/{name}={value}" for name, value in labels_of(pod).items()]
+
+
+def _unready_by_label(pod: Object) -> list[str]:
+    return [] if is_ready(pod) else by_label(pod)
 
 
 def _has_address(pod: Object) -> bool:
@@ -138,6 +164,7 @@ def _endpoint_part(pod: Object) -> tuple[Any, ...]:
     status, meta = pod.get("status") or {}, pod["metadata"]
     ready = [c.get("status") for c in status.get("conditions") or () if c.get("type") == "Ready"]
     return (
+        meta.get("uid"),
         status.get("podIP"),
         status.get("phase"),
         ready,

@@ -11,32 +11,11 @@ from podwire.agents.controllers.shared.core.backends import SeenPods, backends
 from podwire.agents.controllers.shared.pace import FEW, MAX_REST_S, REST_FACTOR, Pace
 from podwire.agents.controllers.shared.service_pods import ServicePods
 from podwire.emulator.kubeclient.resource import PODS, SERVICES
-from podwire.emulator.kubeclient.store import Store
+from tests.support.local_informer import Collection
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.informer import Handler
     from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.store import IndexFunction
-
-
-class Collection:
-    """An informer without a server."""
-
-    def __init__(self) -> None:
-        self.lister = Store()
-        self.handlers: list[Handler] = []
-
-    def add_index(self, name: str, function: IndexFunction) -> None:
-        self.lister.index_by(name, function)
-
-    def add_handler(self, handler: Handler) -> None:
-        self.handlers.append(handler)
-
-    def put(self, obj: dict[str, Any]) -> None:
-        old = self.lister.put(obj)
-        for handler in self.handlers:
-            handler("ADDED" if old is None else "MODIFIED", old, obj)
 
 
 class Cluster:
