@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import bisect
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.calico.store.datastore import (
@@ -112,8 +113,8 @@ class MemoryDatastore:
             raise CompactedError(self._compacted)
         return tuple(
             decode_change(key, data, at)
-            for at, key, data in self._history
-            if at >= revision and key.startswith(prefixes)
+            for at, key, data in self._history[bisect.bisect_left(self._history, (revision,)) :]
+            if key.startswith(prefixes)
         )
 
     async def wait(self) -> None:

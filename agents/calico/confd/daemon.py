@@ -4,8 +4,10 @@ A change only marks the configuration as stale; one task then computes the whole
 configures the speaker.  The files, which are only for users to read, are written when changes
 pause.
 
-Pods and other nodes' blocks cost it nothing.  A plan looks at all nodes and peers, and at all
-Services if any are announced; the pause after it grows with the time that took.
+Pods and other nodes' blocks cost it nothing, and a node that is no peer of this one a look at the
+BGPPeers.  After any other change BIRD gets a whole configuration, as from Calico's confd: a look at
+all nodes and peers, and at all Services if any are announced.  The pause after it grows with the
+time that took.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import CALICO_TIMERS
+from podwire.agents.calico.confd.core.peering import concerns
 from podwire.agents.calico.confd.core.plan import make_plan
 from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.services import read_services, wants_services
@@ -43,7 +46,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.confd.core.peering import Secret
     from podwire.agents.calico.confd.core.plan import BgpPlan
     from podwire.agents.calico.confd.core.services import Service
-    from podwire.agents.calico.confd.core.state import State
+    from podwire.agents.calico.confd.core.state import BgpNode, State
     from podwire.agents.calico.ipam.core.model import Affinity
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.kubeclient.rest import RestClient
@@ -130,6 +133,8 @@ class _Confd:
         self._reader = StateReader()
         self._sent: SpeakerConfig | None = None
         self._nodes = 1
+        # The state of the last plan, and this node in it.
+        self._last: tuple[State, BgpNode] | None = None
         # The plan that is not written to the files yet, and since when.
         self._unwritten: BgpPlan | None = None
         self._unwritten_since = 0.0
@@ -144,9 +149,12 @@ class _Confd:
 
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         """Ignore changes that do not concern BGP, such as a node's new tunnel address."""
-        news = self._reader.note(self._mirror.items, keys)
+        news = self._reader.note(self._mirror.items, keys, self._matters)
         if self._update_claims(keys) or news:
             self._stale.set()
+
+    def _matters(self, node: BgpNode) -> bool:
+        return self._stale.is_set() or self._last is None or concerns(*self._last, node)
 
     def _update_claims(self, keys: tuple[str, ...]) -> bool:
         """Update this node's confirmed affinities; returns True if one was added or removed."""
@@ -220,6 +228,8 @@ class _Confd:
             self._log_problems((str(error),))
             return
         self._nodes = len(state.nodes)
+        own = state.node(self._config.node_name)
+        self._last = None if own is None else (state, own)
         if self._informers is None and wants_services(state.config):
             await self._follow_services(group)
         plan = self._plan(state)

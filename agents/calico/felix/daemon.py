@@ -6,7 +6,8 @@ are handled by its next run.
 
 Only a changed resource is parsed again, and one that says the same as before to felix is no change.
 A pod of another node costs one look at each IP set, whatever the numbers of pods and nodes are
-(``core/elsewhere.py``).  Any other change takes a look at this node's pods, and at all policies,
+(``core/elsewhere.py``).  Another node costs itself and its blocks, and a block itself
+(``core/other_nodes.py``).  Any other change takes a look at this node's pods, and at all policies,
 nodes and blocks; the pause after it grows with the time that took, and with the number of nodes.
 """
 
@@ -19,7 +20,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.felix.core.apply import Dataplane
 from podwire.agents.calico.felix.core.compute import compute
-from podwire.agents.calico.felix.core.model import Host, State
+from podwire.agents.calico.felix.core.model import Host, NodeInfo, State
+from podwire.agents.calico.felix.core.other_nodes import OtherNodes
 from podwire.agents.calico.felix.core.reading import BLOCKS, PREFIXES, StateReader
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import Pace
@@ -85,13 +87,17 @@ class _Felix:
         self._blocks = Mirror(datastore, (BLOCKS,), self._blocks_changed, env.log)
         self._follows_blocks = False
         self._dataplane = Dataplane(ns, vxlan_source_ports=config.vxlan_source_ports)
-        self._reader = StateReader(config.node_name, self._dataplane.elsewhere)
+        self._others = OtherNodes()
+        self._reader = StateReader(config.node_name, self._dataplane.elsewhere, self._others)
         self._warnings: tuple[str, ...] = ()
         self._last_error = ""
         self._nodes = 1
         # The state that the kernel was last programmed with, None if that was incomplete.
         self._applied: State | None = None
-        # More than the workloads of other nodes may have changed since.
+        # This node in it, and whether the kernel has later changes of other nodes.
+        self._me: NodeInfo | None = None
+        self._is_ahead = False
+        # More than other nodes, their workloads and blocks may have changed since.
         self._is_stale = True
         self._mirror.subscribe(PREFIXES, self._resources_changed)
 
@@ -104,13 +110,15 @@ class _Felix:
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         if self._reader.note(self._mirror.items, keys) or self._applied is None:
             self._read_again()
-        elif self._dataplane.elsewhere.changed:
+        elif self._dataplane.elsewhere.changed or self._others.have_changed:
             self._dirty.set()
 
     def _blocks_changed(self, keys: tuple[str, ...]) -> None:
         news = self._reader.note_blocks(self._blocks.items, keys)
         if self._applied is None or (news and self._applied.vxlan_enabled):
             self._read_again()
+        elif self._others.have_changed:
+            self._dirty.set()
 
     def _read_again(self) -> None:
         self._is_stale = True
@@ -124,7 +132,8 @@ class _Felix:
             began = self._env.clock.monotonic()
             complete = False
             state = self._applied
-            if state is None or anew or self._is_stale:
+            is_simple = self._me is not None and not self._others.are_entangled
+            if state is None or anew or self._is_stale or not is_simple:
                 state = self._read()
             if state.vxlan_enabled and not self._follows_blocks:
                 self._follows_blocks = True
@@ -151,17 +160,26 @@ class _Felix:
 
     def _read(self) -> State:
         self._is_stale = False
-        return self._reader.read(self._blocks.items, self._host())
+        state = self._reader.read(self._blocks.items, self._host())
+        self._others.forget_changes()
+        self._me, self._nodes = state.this_node(), len(state.nodes)
+        return state
 
     def _sync(self, state: State, *, anew: bool) -> bool:
         """Apply a state; unless ``anew``, only if it differs from the one applied last."""
         self._log_warnings(state)
-        self._nodes = len(state.nodes)
         applied, self._applied = self._applied, None
-        if not anew and (state is applied or state == applied):
+        if not anew and (state is applied or (state == applied and not self._is_ahead)):
             self._dataplane.apply_elsewhere()
+            if self._others.have_changed and self._me is not None:
+                self._is_ahead = True
+                difference = self._others.difference(state, self._me)
+                self._others.forget_changes()
+                if not self._dataplane.apply_difference(difference):
+                    return False
             self._applied = state
             return True
+        self._is_ahead = False
         known = self._dataplane.refused
         complete = self._dataplane.apply(compute(state), insert=state.settings.insert, anew=anew)
         for text in self._dataplane.refused:

@@ -59,7 +59,12 @@ class World:
 
     def put_pod(self, number: int, *, ready=True, port=8080, app="web") -> None:
         name = f"p{number}"
-        meta = {"namespace": "default", "name": name, "uid": f"{name}-{port}", "labels": {"app": app}}
+        meta = {
+            "namespace": "default",
+            "name": name,
+            "uid": f"{name}-{port}",
+            "labels": {"app": app},
+        }
         spec = {"containers": [{"ports": [{"name": "http", "containerPort": port}]}]}
         status = {
             "podIP": f"10.2.{number // 250}.{number % 250}",

@@ -92,6 +92,12 @@ def peers_of(state: State, own: BgpNode) -> tuple[tuple[Peer, ...], tuple[str, .
     return (*mesh, *sorted(explicit.values(), key=lambda peer: peer.name)), tuple(problems)
 
 
+def concerns(state: State, own: BgpNode, node: BgpNode) -> bool:
+    """Whether the sessions of ``own`` depend on a node; the state's nodes are not looked at."""
+    alone, both = (peers_of(replace(state, nodes=nodes), own) for nodes in ((own,), (own, node)))
+    return node.name == own.name or alone != both
+
+
 def _mesh(state: State, own: BgpNode) -> tuple[Peer, ...]:
     password = secret_of(state.config.get("nodeMeshPassword"))
     restart = seconds(state.config.get("nodeMeshMaxRestartTime"))

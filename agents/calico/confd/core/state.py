@@ -25,7 +25,7 @@ from podwire.agents.calico.resources.validation.resource import checked
 from podwire.emulator.errors import UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.datastore import KVPair
@@ -123,15 +123,26 @@ class StateReader:
     def __init__(self) -> None:
         self._known: dict[str, _Known] = {}
 
-    def note(self, items: Mapping[str, KVPair], changed: Iterable[str]) -> bool:
-        """Parse the keys that changed; returns True if a record is different now."""
+    def note(
+        self,
+        items: Mapping[str, KVPair],
+        changed: Iterable[str],
+        matters: Callable[[BgpNode], bool] = lambda node: True,
+    ) -> bool:
+        """Parse the keys that changed; returns True if a record is different now.
+
+        A node counts only if it ``matters``, as it was or as it is.
+        """
         news = False
         for key in changed:
             kvp = items.get(key)
             now = _NOTHING if kvp is None else _read_one(kvp)
-            if now == self._known.get(key, _NOTHING):
+            if now == (old := self._known.get(key, _NOTHING)):
                 continue
-            news = True
+            news = news or any(
+                matters(each.record) if type(each.record) is BgpNode else each != _NOTHING
+                for each in (old, now)
+            )
             if now == _NOTHING:
                 del self._known[key]
             else:

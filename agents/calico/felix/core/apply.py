@@ -7,11 +7,12 @@ the CNI plugin.
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.felix.core.elsewhere import Elsewhere
 from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, IPIP_DEVICE, VXLAN_DEVICE
-from podwire.agents.calico.felix.core.names import SET_PREFIX
+from podwire.agents.calico.felix.core.names import SET_PREFIX, set_name
 from podwire.agents.calico.felix.core.network import VXLAN_PROTOCOL
 from podwire.agents.calico.felix.core.tables import sync_tables
 from podwire.emulator.addr import format_ip, format_mac
@@ -24,12 +25,15 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.felix.core.chains import TableRules
     from podwire.agents.calico.felix.core.compute import Desired, WantedSet
-    from podwire.agents.calico.felix.core.network import Network, Tunnel
+    from podwire.agents.calico.felix.core.network import Network, Peer, Tunnel
+    from podwire.agents.calico.felix.core.other_nodes import Difference
     from podwire.emulator.netstack.ip.fib import Route
     from podwire.emulator.netstack.netns import NetNs
 
 # felix's MaxIpsetSize; also the largest maxelem that is supported here.
 MAX_SET: Final = MAX_MAXELEM
+# The sets with the addresses of all nodes.
+HOST_SETS: Final = ("all-hosts-net", "all-vxlan-net")
 
 
 class Dataplane:
@@ -71,6 +75,39 @@ class Dataplane:
         self._sync_tunnels(desired.network)
         self._sync_sysctls(desired.network)
         return self._sync_routes(desired.network)
+
+    def apply_difference(self, difference: Difference) -> bool:
+        """After ``apply``, bring in what has changed of other nodes and blocks.
+
+        Returns False if the kernel refused something: the next ``apply`` says what.
+        """
+        ns, (before, after, hosts) = self._ns, difference
+        known, self.refused = self.refused, ()
+        sets = ns.netfilter.sets
+        for name in map(set_name, HOST_SETS):
+            if hosts and sets.find(name) is not None:
+                self._sets.pop(name, None)
+                for ip, is_there in hosts.items():
+                    (sets.add if is_there else sets.delete)(name, format_ip(ip), exist=True)
+        old_routes, old_peers = {*before.routes}, {*before.peers}
+        # Somebody else may have removed them.
+        for route in old_routes - {*after.routes}:
+            with contextlib.suppress(UsageError):
+                ns.route_del(route)
+        for peer in old_peers - {*after.peers}:
+            with contextlib.suppress(UsageError):
+                ns.fdb_del(VXLAN_DEVICE, peer.mac)
+            with contextlib.suppress(UsageError):
+                ns.neigh_del(VXLAN_DEVICE, peer.address)
+        for peer in after.peers:
+            if peer not in old_peers:
+                self._add_neighbour(peer)
+                self._add_entry(peer)
+        for route in after.routes:
+            if route not in old_routes:
+                self._add_route(route)
+        is_whole, self.refused = not self.refused, known
+        return is_whole
 
     # -- sets ------------------------------------------------------------------------------------
 
@@ -189,15 +226,21 @@ class Dataplane:
         entries = {e.mac: e.dst for e in ns.fdb() if e.dev == VXLAN_DEVICE}
         for peer in network.peers:
             if neighbours.pop(peer.address, None) != peer.mac:
-                what = f"neighbour {format_ip(peer.address)} dev {VXLAN_DEVICE}"
-                self._try(what, ns.neigh_replace, VXLAN_DEVICE, peer.address, peer.mac)
+                self._add_neighbour(peer)
             if entries.pop(peer.mac, None) != peer.node:
-                what = f"fdb {format_mac(peer.mac)} dst {format_ip(peer.node)}"
-                self._try(what, ns.fdb_replace, VXLAN_DEVICE, peer.mac, peer.node)
+                self._add_entry(peer)
         for address in neighbours:
             ns.neigh_del(VXLAN_DEVICE, address)
         for mac in entries:
             ns.fdb_del(VXLAN_DEVICE, mac)
+
+    def _add_neighbour(self, peer: Peer) -> None:
+        what = f"neighbour {format_ip(peer.address)} dev {VXLAN_DEVICE}"
+        self._try(what, self._ns.neigh_replace, VXLAN_DEVICE, peer.address, peer.mac)
+
+    def _add_entry(self, peer: Peer) -> None:
+        what = f"fdb {format_mac(peer.mac)} dst {format_ip(peer.node)}"
+        self._try(what, self._ns.fdb_replace, VXLAN_DEVICE, peer.mac, peer.node)
 
     def _sync_sysctls(self, network: Network) -> None:
         ns = self._ns
@@ -221,12 +264,15 @@ class Dataplane:
             if route.dev and (device is None or not device.up):
                 complete = False
             elif there is None:
-                self._try(f"route {route.dst} dev {route.dev}", ns.route_replace, route)
+                self._add_route(route)
         # route_replace may have replaced some of them already.
         for stale in [route for route in ns.routes() if _key(route) in keys] if keys else ():
             ns.route_del(stale)
         self._delete_connections(network)
         return complete
+
+    def _add_route(self, route: Route) -> None:
+        self._try(f"route {route.dst} dev {route.dev}", self._ns.route_replace, route)
 
     def _try(self, what: str, call: Callable[..., object], *args: object) -> None:
         """Call the kernel and record an error: one bad resource must not stop the others."""

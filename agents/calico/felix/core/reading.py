@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.calico.felix.core.elsewhere import Elsewhere
+    from podwire.agents.calico.felix.core.other_nodes import OtherNodes
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.datastore import KVPair
 
@@ -88,8 +89,14 @@ class StateReader:
     Every node of a cluster receives every change, but few of them concern its felix.
     """
 
-    def __init__(self, node: str, elsewhere: Elsewhere | None = None) -> None:
-        """The endpoints of other nodes go to ``elsewhere``, and not into the State."""
+    def __init__(
+        self, node: str, elsewhere: Elsewhere | None = None, others: OtherNodes | None = None
+    ) -> None:
+        """The endpoints of other nodes go to ``elsewhere``, and not into the State.
+
+        Other nodes and blocks go into the State, but their changes are news only for ``others``.
+        """
+        self._others = others
         self._node = node
         self._elsewhere = elsewhere
         self._parsed: dict[str, _Parsed] = {}
@@ -111,13 +118,21 @@ class StateReader:
                 parsed = self._hand_over(self._elsewhere, key, known, parsed)
             if parsed == known:
                 continue
-            news = True
+            news = not self._is_for_others(known, parsed) or news
             if parsed == _NOTHING:
                 del self._parsed[key]
             else:
                 self._sorted = self._sorted and key in self._parsed
                 self._parsed[key] = parsed
         return news
+
+    def _is_for_others(self, old: _Parsed, new: _Parsed) -> bool:
+        """Hand over the change of another node; False if there is more to it, or it is none."""
+        node = new.record or old.record
+        if self._others is None or type(node) is not NodeInfo or node.name == self._node:
+            return False
+        self._others.put_node(node.name, new.record)
+        return old.refused == new.refused
 
     def _hand_over(self, elsewhere: Elsewhere, key: str, old: _Parsed, new: _Parsed) -> _Parsed:
         """Returns what is left for the State."""
@@ -136,7 +151,11 @@ class StateReader:
             _, known = self._blocks.pop(key, (0, _NOTHING))
             if (kvp := items.get(key)) is not None:
                 self._blocks[key] = (kvp.revision, _parse(key, kvp))
-            news = news or known != self._blocks.get(key, (0, _NOTHING))[1]
+            _, parsed = self._blocks.get(key, (0, _NOTHING))
+            if self._others is None or known.refused != parsed.refused:
+                news = news or known != parsed
+            if self._others is not None and known != parsed:
+                self._others.put_block(key, parsed.record)
         return news
 
     def read(self, items: Mapping[str, KVPair], host: Host | None = None) -> State:
@@ -180,6 +199,8 @@ class StateReader:
             kvp, known = items[key], self._blocks.get(key)
             if known is None or known[0] != kvp.revision:
                 known = (kvp.revision, _parse(key, kvp))
+                if self._others is not None:
+                    self._others.put_block(key, known[1].record)
             blocks[key] = known
         self._blocks = blocks
         return replace(
