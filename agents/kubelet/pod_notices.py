@@ -23,7 +23,7 @@ class PodNotices:
     def started(self, container: str, ip: str, restarts: int) -> None:
         """A container has started; the first one of a sandbox counts as the pod's start."""
         if not self._running:
-            self._env.log_event("pod started", f"{self._key} at {ip}")
+            self._env.log_routine("pod started", f"{self._key} at {ip}")
         elif restarts:
             self._env.log_event("container restarted", f"{container} of pod {self._key}")
         self._running = True
@@ -43,5 +43,5 @@ class PodNotices:
     def ended(self) -> None:
         """The pod's containers and network have been removed."""
         if self._running:
-            self._env.log_event("pod ended", self._key)
+            self._env.log_routine("pod ended", self._key)
         self._running = False

@@ -260,7 +260,7 @@ class Scheduler:
             self._binding.release()
         # The watch may have removed it already.
         self._queue.remove(pod.uid)
-        self._env.log_event("pod scheduled", f"{pod.key} on {node}")
+        self._env.log_routine("pod scheduled", f"{pod.key} on {node}")
         message = f"Successfully assigned {pod.key} to {node}"
         self._recorder.event_about(pod_reference(pod), "Normal", "Scheduled", message)
 

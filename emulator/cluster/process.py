@@ -16,7 +16,7 @@ from podwire.emulator.cluster.log_file import LogFile
 from podwire.emulator.errors import PodwireError, UsageError
 from podwire.emulator.runtime.clock import real_clock
 from podwire.emulator.runtime.guard import Guard
-from podwire.emulator.runtime.notices import format_time
+from podwire.emulator.runtime.notices import Notices, format_time
 from podwire.emulator.runtime.open_files import AcceptFailures, raise_limit
 from podwire.emulator.runtime.rng import real_rng
 from podwire.emulator.runtime.role import RoleEnv
@@ -88,7 +88,8 @@ def run_role(
     log = set_up_log(name, log_file)
     raise_limit()
     use_small_tls_buffers()
-    env = RoleEnv(real_clock(), real_rng(), log, on_ready, guard=Guard(log))
+    notices = Notices(tells_routine=log_file is None)
+    env = RoleEnv(real_clock(), real_rng(), log, on_ready, notices, Guard(log))
     began_at = env.clock.monotonic()
     try:
         stopped_by = asyncio.run(_run_until_stopped(role, env, lifeline))

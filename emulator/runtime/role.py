@@ -54,6 +54,14 @@ class RoleEnv:
         """Log an event for the user as ``kind: what``, summarized if there are many of a kind."""
         self.notices.log_event(self.log, kind, what)
 
+    def log_routine(self, kind: str, what: object) -> None:
+        """The same for what is as it should be and has an Event, such as a pod's start.
+
+        A role in a terminal tells it.  The log files of a cluster would grow with each pod.
+        """
+        if self.notices.tells_routine:
+            self.log_event(kind, what)
+
     def server(self, name: str) -> ServerNotices:
         """Return the notices of a server: clients report there whether it answers."""
         return self.notices.server(self.log, name)

@@ -33,7 +33,7 @@ STEPS = 6
 def line(days: float, took_s: float, size: Size) -> str:
     """One measurement as a line of a table."""
     parts = [f"{role} {kib / 1024:.1f}" for role, kib in size.memory.items()]
-    disk = f"disk {size.disk / 1024:.2f}, and logs {size.logs / 1024:.1f}"
+    disk = f"disk {size.disk / 1024:.2f}, of it logs {size.logs / 1024:.2f}"
     return f"{days:5.2f} days, {took_s:6.0f} s: MiB {', '.join(parts)}; {disk}"
 
 
@@ -56,7 +56,7 @@ async def run(podwire: Podwire, days: float) -> None:
     grown = [f"{role} {kib / first.memory[role]:.2f}" for role, kib in size.memory.items()]
     whole = sum(size.memory.values()) / sum(first.memory.values())
     print(f"memory, of that after the first hour: {whole:.3f} ({', '.join(grown)})")
-    print(f"disk without logs: {size.disk / first.disk:.2f}")
+    print(f"disk: {size.disk / first.disk:.2f}")
 
 
 def main() -> None:

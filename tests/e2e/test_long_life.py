@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -12,7 +13,6 @@ from tests.support.harness import Podwire
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
 PODS = 20
 # A day's changes in bytes: few revisions of large objects take a fraction of the time.
@@ -43,4 +43,6 @@ def test_many_changes_leave_memory_and_disk_as_they_were(podwire: Podwire) -> No
         assert kib < 1.1 * first.memory[role], (first, last)
     # All changes were 67 MB; a log of a tenth of the snapshot may stay, in whole blocks.
     assert last.disk < 1.2 * first.disk, (first, last)
+    logs = Path(months.status["directory"], "logs").glob("*.log")
+    assert [line for log in logs for line in log.read_text().splitlines() if "pod-" in line] == []
     assert all(node["restarts"] == 0 for node in podwire.status()["nodes"])

@@ -51,7 +51,7 @@ LOOK_EVERY_S: Final = 0.1
 
 
 class Size(NamedTuple):
-    """KiB of memory (PSS) of each process, of the cluster's folder without logs, and of these."""
+    """KiB of memory (PSS) of each process, of the cluster's folder, and of the logs in it."""
 
     memory: Mapping[str, int]
     disk: int
@@ -70,8 +70,7 @@ def measure(status: Mapping[str, Any]) -> Size:
     roles |= {node["name"]: node["pid"] for node in status["nodes"]}
     memory = {role: _pss_kib(pid) for role, pid in roles.items()}
     folder = Path(status["directory"])
-    logs = _disk_kib(folder / "logs")
-    return Size(memory, _disk_kib(folder) - logs, logs)
+    return Size(memory, _disk_kib(folder), _disk_kib(folder / "logs"))
 
 
 def _pss_kib(pid: int) -> int:

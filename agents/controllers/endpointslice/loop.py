@@ -9,8 +9,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.controllers.endpointslice.core import MANAGER, MAX_ENDPOINTS, Layout, plan_slices, pod_names
-from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME, wants_endpoints
+from podwire.agents.controllers.endpointslice.core import (
+    MANAGER,
+    MAX_ENDPOINTS,
+    Layout,
+    plan_slices,
+    pod_names,
+)
+from podwire.agents.controllers.shared.core.backends import (
+    MANAGED_BY,
+    SERVICE_NAME,
+    wants_endpoints,
+)
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods

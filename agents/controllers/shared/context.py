@@ -54,6 +54,7 @@ class ControllerContext:
         self.rng: random.Random = env.rng
         self.log: logging.Logger = env.log
         self.log_event: Callable[[str, object], None] = env.log_event
+        self._log_routine = env.log_routine
         self.queues: list[Controller] = []
         """Run once every informer has its first list."""
         self.after_sync: list[Callable[[], None]] = []
@@ -111,9 +112,10 @@ class ControllerContext:
                 )
             case Delete():
                 await self._delete(action)
-            case Emit(reference, _, reason, message):
+            case Emit(reference, type_, reason, message):
                 name = "/".join(filter(None, (reference.get("namespace"), reference["name"])))
-                self.log_event(reason, f"{reference['kind'].lower()} {name}: {message}")
+                log = self._log_routine if type_ == "Normal" else self.log_event
+                log(reason, f"{reference['kind'].lower()} {name}: {message}")
                 self.emit(action)
 
     def emit(self, event: Emit) -> None:
