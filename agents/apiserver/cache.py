@@ -365,7 +365,8 @@ class Cache:
             bucket.drop(key, change.revision)
         else:
             bucket.put(self._own(change, change.value) or Entry(key, change.value, change.revision))
-        self._events += 1
+        # Heartbeats replace what they free.
+        self._events += not directory.endswith("/leases")
         if self._settling is None:
             self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
         notify = self.on_change.get(directory)

@@ -1,4 +1,4 @@
-"""The kubelet as a daemon: informers, a worker for each pod, registration, heartbeats, its API.
+"""The kubelet as a daemon: informers, a worker for each pod, its Node (``own_node.py``), its API.
 
 A pod that starts causes a token, one or two statuses and three events, whatever the numbers of pods
 and nodes are.  Those of several pods go together while the API server is busy.
@@ -8,30 +8,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import uuid
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.container import Containers
 from podwire.agents.kubelet.core.content import PodContent
-from podwire.agents.kubelet.core.node import (
-    LEASE_NAMESPACE,
-    UNDERLAY_ANNOTATION,
-    annotations_patch,
-    differs,
-    new_node,
-    node_labels,
-    node_lease,
-    node_status,
-    readiness,
-)
 from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubelet.core.status import pod_phase
-from podwire.agents.kubelet.core.texts import PORTS_TAKEN, STARTING
+from podwire.agents.kubelet.core.texts import PORTS_TAKEN
 from podwire.agents.kubelet.logs import drop_other_logs
 from podwire.agents.kubelet.meter import Meter
 from podwire.agents.kubelet.node_runtime import NodeRuntime
+from podwire.agents.kubelet.own_node import READY_POLL_S, OwnNode
 from podwire.agents.kubelet.server import KubeletServer
 from podwire.agents.kubelet.worker import PodWorker
 from podwire.emulator.apimachinery.hostports import host_ports, ports_clash
@@ -41,11 +30,11 @@ from podwire.emulator.kubeclient.batches import BatchingClient
 from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kubeclient.events import EventRecorder
 from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.meta import key_of, resource_version
-from podwire.emulator.kubeclient.resource import LEASES, NODES, PODS, SERVICES
+from podwire.emulator.kubeclient.meta import key_of
+from podwire.emulator.kubeclient.resource import PODS, SERVICES
 from podwire.emulator.kubeclient.sharing import SharedParts
-from podwire.emulator.runtime.notices import API_SERVER, level_of
-from podwire.emulator.runtime.ticks import next_tick, until_tick
+from podwire.emulator.runtime.notices import API_SERVER
+from podwire.emulator.runtime.ticks import until_tick
 from podwire.emulator.runtime.usage import count_tasks
 from podwire.emulator.shell.processes import Processes
 from podwire.emulator.workloads.cluster_watches import ClusterWatches
@@ -66,26 +55,15 @@ if TYPE_CHECKING:
 
     Object = dict[str, Any]
 
-# nodeStatusReportFrequency of the real kubelet.
-STATUS_REPORT_S = 300.0
-# How often to check the network plugin while it is not ready, and once it is (updateRuntimeUp).
-READY_POLL_S = 0.02
-READY_CHECK_S = 5.0
 # Pods that are there at the start wait up to a second for the network plugin: so long would their
 # workers back off.
 FIRST_READY_POLLS = 50
-# How often it is looked before a node registers.  Some networks need the Node to become ready.
-REGISTER_POLLS = 10
 # How long a start waits until the Node is Ready.  A network that never is must not stop it.
 FIRST_READY_S = 5.0
-API_RETRY_S = 0.2
-# nodeStatusUpdateFrequency.
-STATUS_RETRY_S = 10.0
-API_RETRY_MAX_S = 3.0
 # When a pod whose sync failed is synced again (backOffPeriod of the real kubelet).
 SYNC_RETRY_S = 10.0
 # How often to clean up failed sandboxes whose network could not be released at once.
-COLLECT_S = 15.0
+COLLECT_S = 20.0
 # How often changed ConfigMaps and Secrets come into pods (syncFrequency).
 VOLUMES_PERIOD_S = 60.0
 # Concurrent requests; each needs a TLS connection of its own, about 250 KiB of memory.
@@ -123,9 +101,6 @@ class Kubelet:
             transform=SharedParts(),
         )
         self._services = Informer(client, SERVICES, log=role.log)
-        self._nodes = Informer(
-            client, NODES, field_selector=f"metadata.name={config.node_name}", log=role.log
-        )
         self._recorder = EventRecorder(
             client, role.clock, "kubelet", host=config.node_name, log=role.log
         )
@@ -149,18 +124,12 @@ class Kubelet:
             containers=containers or Containers(),
         )
         self._changed: asyncio.Queue[str] = asyncio.Queue()
-        self._node: Mapping[str, Any] | None = None
-        # The API server has had the Node's condition Ready.
-        self._told_ready = asyncio.Event()
-        self._look_at_node = asyncio.Event()
-        # A new node has none: most kubelets start there.
-        self._has_lease = False
-        # The status of the Node's condition Ready that was reported last in the terminal.
-        self._readiness = ""
-        self._boot_id = str(uuid.UUID(int=role.rng.getrandbits(128), version=4))
         self._meter = Meter(config.node_name, role.clock, self.workers)
         self.server = KubeletServer(
             config, role.clock, self.find, self._pod_list, network, role.guard, self._meter
+        )
+        self.node = OwnNode(
+            config, role, plugin, client, self._recorder, lambda: self.server.port, self._meter.note
         )
 
     @property
@@ -201,7 +170,6 @@ class Kubelet:
         try:
             async with asyncio.TaskGroup() as group:
                 self._pods.add_handler(self._pod_changed)
-                self._nodes.add_handler(self._node_changed)
                 group.create_task(self.server.run(), name="kubelet.server")
                 group.create_task(self._recorder.run(), name="kubelet.events")
                 group.create_task(self._services.run(), name="kubelet.services")
@@ -209,17 +177,13 @@ class Kubelet:
                 # After a crash pods do not wait until this node is registered again.
                 group.create_task(self._pods.run(), name="kubelet.pods")
                 group.create_task(self._dispatch(group), name="kubelet.dispatch")
-                await self._until_network_is_ready()
-                await self._register()
-                group.create_task(self._renew_lease(), name="kubelet.lease")
-                group.create_task(self._nodes.run(), name="kubelet.node")
-                group.create_task(self._report_node(), name="kubelet.status")
+                await self.node.start(group)
                 group.create_task(self._collect_sandboxes(), name="kubelet.sandboxes")
                 group.create_task(self._refresh_volumes(), name="kubelet.volumes")
                 await self._services.synced.wait()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(FIRST_READY_S):
-                        await self._told_ready.wait()
+                        await self.node.told_ready.wait()
                 self._role.ready(f"kubelet {self.config.node_name} on port {self.server.port}")
         finally:
             await self.server.close()
@@ -326,112 +290,6 @@ class Kubelet:
                 }
             )
 
-    # The node
-
-    async def _until_network_is_ready(self) -> None:
-        """Wait a moment for it: a Node that is Ready from the start needs no second report."""
-        for _ in range(REGISTER_POLLS):
-            if complaint_of(self._plugin) is None:
-                return
-            await asyncio.sleep(READY_POLL_S)
-
-    async def _register(self) -> None:
-        """Create the Node, or update the labels and status of an existing one."""
-        while True:
-            try:
-                self._node = await self._create_or_update_node()
-                break
-            except (ApiError, ApiUnreachableError) as error:
-                self._role.log.log(level_of(error), "cannot register node, trying again: %s", error)
-            await asyncio.sleep(API_RETRY_S)
-        self._node_event("Normal", "Starting", STARTING)
-
-    async def _create_or_update_node(self) -> Object:
-        status = self._status()
-        wanted = new_node(self.config, status)
-        try:
-            return await self._client.create(NODES, wanted)
-        except ApiError as error:
-            if not error.is_already_exists:
-                raise
-        name = self.config.node_name
-        metadata = {
-            "labels": node_labels(self.config.node_name, self.config.labels, self.config.era),
-            "annotations": {UNDERLAY_ANNOTATION: self.config.underlay_host},
-        }
-        self._node = await self._client.patch(NODES, "", name, {"metadata": metadata}, "merge")
-        return await self._client.patch(
-            NODES, "", name, {"status": self._status()}, "merge", subresource="status"
-        )
-
-    def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
-        """Keep the newest Node object; ignore versions older than our last write."""
-        if new is not None and resource_version(new) > resource_version(self._node):
-            self._node = new
-            self._look_at_node.set()
-        self._report_readiness(new)
-
-    def _report_readiness(self, node: Object | None) -> None:
-        """Report in the terminal when this node becomes Ready or NotReady."""
-        status, why = readiness(node)
-        if status == self._readiness or "True" not in (status, self._readiness):
-            return
-        self._readiness = status
-        if status == "True":
-            self._role.log_event("node Ready", self.config.node_name)
-        else:
-            self._role.log_event("node NotReady", f"{self.config.node_name}: {why}")
-
-    def _status(self) -> Object:
-        return node_status(
-            self.config,
-            not_ready=complaint_of(self._plugin),
-            known=self._node,
-            boot_id=self._boot_id,
-            now=self._role.clock.time(),
-            port=self.server.port,
-        )
-
-    async def _report_node(self) -> None:
-        """Report every five minutes, and at once when readiness or our conditions were changed.
-
-        The node lifecycle controller sets the conditions to Unknown if a kubelet has not renewed
-        its lease for a while.
-        """
-        reported: str | None = "never"
-        due_at = 0.0
-        while True:
-            self._look_at_node.clear()
-            not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
-            denied = differs(self.config, self._node, not_ready)
-            if not_ready != reported or denied or now >= due_at:
-                try:
-                    # Else it was said just now, when the node registered.
-                    if denied or reported != "never":
-                        await self._send_node_status()
-                except (ApiError, ApiUnreachableError) as error:
-                    self._role.log.log(level_of(error), "node status not sent: %s", error)
-                    # A deleted Node is registered again only when its kubelet restarts.
-                    gone = isinstance(error, ApiError) and error.is_not_found
-                    await asyncio.sleep(STATUS_RETRY_S if gone else API_RETRY_S)
-                    continue
-                if not_ready is None and reported is not None:
-                    text = f"Node {self.config.node_name} status is now: NodeReady"
-                    self._node_event("Normal", "NodeReady", text)
-                elif not_ready is not None and reported is None:
-                    text = f"Node {self.config.node_name} status is now: NodeNotReady"
-                    self._node_event("Normal", "NodeNotReady", text)
-                reported, due_at = not_ready, now + STATUS_REPORT_S
-                if not_ready is None:
-                    self._told_ready.set()
-            if not_ready is not None:
-                await asyncio.sleep(READY_POLL_S)
-                continue
-            loop = asyncio.get_running_loop()
-            timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), self._look_at_node.set)
-            await self._look_at_node.wait()
-            timer.cancel()
-
     async def _collect_sandboxes(self) -> None:
         while True:
             await until_tick(COLLECT_S)
@@ -446,57 +304,6 @@ class Kubelet:
                 continue
             if dead:
                 self._role.log.info("released the addresses of %d failed sandboxes", len(dead))
-
-    async def _send_node_status(self) -> None:
-        name = self.config.node_name
-        self._node = await self._client.get(NODES, "", name)
-        told = {
-            "metadata": {"annotations": annotations_patch(self.config, self._node)},
-            "status": self._status(),
-        }
-        self._node = await self._client.patch(NODES, "", name, told, "merge", subresource="status")
-
-    async def _renew_lease(self) -> None:
-        """Create or renew the node's Lease in kube-node-lease; retry soon after a failure."""
-        retry_s = API_RETRY_S
-        while True:
-            try:
-                await self._put_lease()
-            except (ApiError, ApiUnreachableError) as error:
-                self._role.log.log(level_of(error), "node lease not renewed: %s", error)
-                await asyncio.sleep(retry_s)
-                retry_s = min(retry_s * 2, API_RETRY_MAX_S)
-                continue
-            retry_s = API_RETRY_S
-            self._meter.note()
-            await until_tick(self.config.heartbeat_s)
-
-    async def _put_lease(self) -> None:
-        uid = (self._node or {}).get("metadata", {}).get("uid", "")
-        lease = node_lease(self.config, uid, self._role.clock.time())
-        try:
-            if self._has_lease:
-                await self._client.patch(
-                    LEASES, LEASE_NAMESPACE, self.config.node_name, {"spec": lease["spec"]}, "merge"
-                )
-                return
-        except ApiError as error:
-            if not error.is_not_found:
-                raise
-        try:
-            await self._client.create(LEASES, lease)
-        except ApiError as error:
-            if not error.is_already_exists:
-                raise
-            self._has_lease = True
-            await self._put_lease()
-        self._has_lease = True
-
-    def _node_event(self, kind: str, reason: str, message: str) -> None:
-        # Like the real kubelet, use the node's name as the uid.
-        name = self.config.node_name
-        reference = {"kind": "Node", "name": name, "uid": name}
-        self._recorder.event_about(reference, kind, reason, message)
 
 
 async def run_kubelet(

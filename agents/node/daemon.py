@@ -118,7 +118,7 @@ class _Node:
         self._peers = Peers(config, env, self._driver, self._links, own)
         self._network = StackNetwork(root, loop, hosts={config.name: [format_ip(config.ip)]})
         self._servers = server_network(config, self._network, self._links)
-        self._links.on_change.append(self._servers.close_direct)
+        self._links.on_change += (self._servers.close_direct, self._tell_faults)
         self._node_ports = NodePorts(
             self._outside.network,
             node_ip=format_ip(config.ip),
@@ -330,6 +330,10 @@ class _Node:
             on_created=self._set_kubelet,
             processes=self._processes,
         )
+
+    def _tell_faults(self) -> None:
+        if self._kubelet is not None:
+            self._kubelet.node.look_again()
 
     async def _until_reachable(self) -> None:
         """Return when packets pass between this node and the API server."""

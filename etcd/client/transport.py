@@ -6,6 +6,7 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.runtime.ticks import next_tick
 from podwire.etcd.core import grpc
 from podwire.etcd.core.errors import Code, EtcdError
 from podwire.etcd.core.http2 import connection as h2
@@ -20,6 +21,8 @@ MAX_RECEIVE_BYTES = 2**31 - 1
 MAX_HEADER_BLOCKS = 64
 # etcd answers GOAWAY "too_many_pings" to pings more often than every 5 s.
 MIN_PING_INTERVAL_S = 5.5
+# A timer that is set so soon after a tick counts as set at it.
+TICK_LATE_S = 0.5
 
 _LOST = "connection to {} lost; a write may or may not have been applied"
 
@@ -262,7 +265,11 @@ class ClientConnection(asyncio.Protocol):
 
     def _start_keepalive_timer(self, wait_s: float) -> None:
         self._received_data = False
-        self._timer = self._loop.call_later(wait_s, self._on_keepalive_timer)
+        # An idle process has its timers on common ticks; a short time has to be exact.
+        at = self._loop.time() + wait_s
+        if wait_s == ONE_ENDPOINT.time_s:
+            at = next_tick(at - TICK_LATE_S, wait_s)
+        self._timer = self._loop.call_at(at, self._on_keepalive_timer)
 
     def _on_keepalive_timer(self) -> None:
         """Ping a server that is silent while calls wait: it may be dead or unreachable."""

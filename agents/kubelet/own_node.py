@@ -1,0 +1,257 @@
+"""The kubelet's own Node: its registration, its status and its heartbeats."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.kubelet.core.node import (
+    LEASE_NAMESPACE,
+    UNDERLAY_ANNOTATION,
+    annotations_patch,
+    differs,
+    new_node,
+    node_labels,
+    node_lease,
+    node_status,
+    readiness,
+)
+from podwire.agents.kubelet.core.sandbox import complaint_of
+from podwire.agents.kubelet.core.texts import STARTING
+from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kubeclient.informer import Informer
+from podwire.emulator.kubeclient.meta import resource_version
+from podwire.emulator.kubeclient.resource import LEASES, NODES
+from podwire.emulator.runtime.notices import level_of
+from podwire.emulator.runtime.ticks import next_tick, until_tick
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.kubelet.config import KubeletConfig
+    from podwire.agents.kubelet.core.sandbox import PodNetwork
+    from podwire.emulator.kubeclient.events import EventRecorder
+    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.runtime.role import RoleEnv
+
+    Object = dict[str, Any]
+
+# nodeStatusReportFrequency of the real kubelet.
+STATUS_REPORT_S = 300.0
+# How often to check the network plugin while it is not ready, and once it is: as often as the
+# real kubelet looks at its status.
+READY_POLL_S = 0.02
+READY_CHECK_S = 10.0
+# How often it is looked before a node registers.  Some networks need the Node to become ready.
+REGISTER_POLLS = 10
+API_RETRY_S = 0.2
+# nodeStatusUpdateFrequency.
+STATUS_RETRY_S = 10.0
+API_RETRY_MAX_S = 3.0
+
+
+class OwnNode:
+    """Keeps the Node and its Lease; ``told_ready`` is set when the API server has had it Ready."""
+
+    def __init__(
+        self,
+        config: KubeletConfig,
+        role: RoleEnv,
+        plugin: PodNetwork,
+        client: RestClient,
+        recorder: EventRecorder,
+        port: Callable[[], int],
+        on_heartbeat: Callable[[], None],
+    ) -> None:
+        """``port`` gives that of the kubelet's server."""
+        self._config = config
+        self._role = role
+        self._plugin = plugin
+        self._client = client
+        self._recorder = recorder
+        self._port = port
+        self._on_heartbeat = on_heartbeat
+        self._nodes = Informer(
+            client, NODES, field_selector=f"metadata.name={config.node_name}", log=role.log
+        )
+        self._nodes.add_handler(self._node_changed)
+        self._node: Mapping[str, Any] | None = None
+        self.told_ready = asyncio.Event()
+        self._look_at_node = asyncio.Event()
+        # A new node has none: most kubelets start there.
+        self._has_lease = False
+        # The status of the Node's condition Ready that was reported last in the terminal.
+        self._readiness = ""
+        self._boot_id = str(uuid.UUID(int=role.rng.getrandbits(128), version=4))
+
+    async def start(self, group: asyncio.TaskGroup) -> None:
+        """Register; what follows runs in ``group``."""
+        await self._until_network_is_ready()
+        await self._register()
+        group.create_task(self._renew_lease(), name="kubelet.lease")
+        group.create_task(self._nodes.run(), name="kubelet.node")
+        group.create_task(self._report_node(), name="kubelet.status")
+
+    def look_again(self) -> None:
+        """Something has changed that the Node's annotations may tell."""
+        self._look_at_node.set()
+
+    async def _until_network_is_ready(self) -> None:
+        """Wait a moment for it: a Node that is Ready from the start needs no second report."""
+        for _ in range(REGISTER_POLLS):
+            if complaint_of(self._plugin) is None:
+                return
+            await asyncio.sleep(READY_POLL_S)
+
+    async def _register(self) -> None:
+        """Create the Node, or update the labels and status of an existing one."""
+        while True:
+            try:
+                self._node = await self._create_or_update_node()
+                break
+            except (ApiError, ApiUnreachableError) as error:
+                self._role.log.log(level_of(error), "cannot register node, trying again: %s", error)
+            await asyncio.sleep(API_RETRY_S)
+        self._node_event("Normal", "Starting", STARTING)
+
+    async def _create_or_update_node(self) -> Object:
+        status = self._status()
+        wanted = new_node(self._config, status)
+        try:
+            return await self._client.create(NODES, wanted)
+        except ApiError as error:
+            if not error.is_already_exists:
+                raise
+        name = self._config.node_name
+        metadata = {
+            "labels": node_labels(self._config.node_name, self._config.labels, self._config.era),
+            "annotations": {UNDERLAY_ANNOTATION: self._config.underlay_host},
+        }
+        self._node = await self._client.patch(NODES, "", name, {"metadata": metadata}, "merge")
+        return await self._client.patch(
+            NODES, "", name, {"status": self._status()}, "merge", subresource="status"
+        )
+
+    def _node_changed(self, event: str, old: Object | None, new: Object | None) -> None:
+        """Keep the newest Node object; ignore versions older than our last write."""
+        if new is not None and resource_version(new) > resource_version(self._node):
+            self._node = new
+            self._look_at_node.set()
+        self._report_readiness(new)
+
+    def _report_readiness(self, node: Object | None) -> None:
+        """Report in the terminal when this node becomes Ready or NotReady."""
+        status, why = readiness(node)
+        if status == self._readiness or "True" not in (status, self._readiness):
+            return
+        self._readiness = status
+        if status == "True":
+            self._role.log_event("node Ready", self._config.node_name)
+        else:
+            self._role.log_event("node NotReady", f"{self._config.node_name}: {why}")
+
+    def _status(self) -> Object:
+        return node_status(
+            self._config,
+            not_ready=complaint_of(self._plugin),
+            known=self._node,
+            boot_id=self._boot_id,
+            now=self._role.clock.time(),
+            port=self._port(),
+        )
+
+    async def _report_node(self) -> None:
+        """Report every five minutes, and at once when readiness or our conditions were changed.
+
+        The node lifecycle controller sets the conditions to Unknown if a kubelet has not renewed
+        its lease for a while.
+        """
+        reported: str | None = "never"
+        due_at = 0.0
+        while True:
+            self._look_at_node.clear()
+            not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
+            denied = differs(self._config, self._node, not_ready)
+            if not_ready != reported or denied or now >= due_at:
+                try:
+                    # Else it was said just now, when the node registered.
+                    if denied or reported != "never":
+                        await self._send_node_status()
+                except (ApiError, ApiUnreachableError) as error:
+                    self._role.log.log(level_of(error), "node status not sent: %s", error)
+                    # A deleted Node is registered again only when its kubelet restarts.
+                    gone = isinstance(error, ApiError) and error.is_not_found
+                    await asyncio.sleep(STATUS_RETRY_S if gone else API_RETRY_S)
+                    continue
+                if not_ready is None and reported is not None:
+                    text = f"Node {self._config.node_name} status is now: NodeReady"
+                    self._node_event("Normal", "NodeReady", text)
+                elif not_ready is not None and reported is None:
+                    text = f"Node {self._config.node_name} status is now: NodeNotReady"
+                    self._node_event("Normal", "NodeNotReady", text)
+                reported, due_at = not_ready, now + STATUS_REPORT_S
+                if not_ready is None:
+                    self.told_ready.set()
+            if not_ready is not None:
+                await asyncio.sleep(READY_POLL_S)
+                continue
+            loop = asyncio.get_running_loop()
+            timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), self._look_at_node.set)
+            await self._look_at_node.wait()
+            timer.cancel()
+
+    async def _send_node_status(self) -> None:
+        name = self._config.node_name
+        self._node = await self._client.get(NODES, "", name)
+        told = {
+            "metadata": {"annotations": annotations_patch(self._config, self._node)},
+            "status": self._status(),
+        }
+        self._node = await self._client.patch(NODES, "", name, told, "merge", subresource="status")
+
+    async def _renew_lease(self) -> None:
+        """Create or renew the node's Lease in kube-node-lease; retry soon after a failure."""
+        retry_s = API_RETRY_S
+        while True:
+            try:
+                await self._put_lease()
+            except (ApiError, ApiUnreachableError) as error:
+                self._role.log.log(level_of(error), "node lease not renewed: %s", error)
+                await asyncio.sleep(retry_s)
+                retry_s = min(retry_s * 2, API_RETRY_MAX_S)
+                continue
+            retry_s = API_RETRY_S
+            self._on_heartbeat()
+            await until_tick(self._config.heartbeat_s)
+
+    async def _put_lease(self) -> None:
+        uid = (self._node or {}).get("metadata", {}).get("uid", "")
+        lease = node_lease(self._config, uid, self._role.clock.time())
+        try:
+            if self._has_lease:
+                await self._client.patch(
+                    LEASES,
+                    LEASE_NAMESPACE,
+                    self._config.node_name,
+                    {"spec": lease["spec"]},
+                    "merge",
+                )
+                return
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+        try:
+            await self._client.create(LEASES, lease)
+        except ApiError as error:
+            if not error.is_already_exists:
+                raise
+            self._has_lease = True
+            await self._put_lease()
+        self._has_lease = True
+
+    def _node_event(self, kind: str, reason: str, message: str) -> None:
+        # Like the real kubelet, use the node's name as the uid.
+        name = self._config.node_name
+        reference = {"kind": "Node", "name": name, "uid": name}
+        self._recorder.event_about(reference, kind, reason, message)
