@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import functools
 import io
 import os
 import shutil
@@ -47,8 +48,12 @@ class LogOptions(NamedTuple):
 def stamp(unix_s: float) -> str:
     """RFC 3339 with nine decimals."""
     whole = int(unix_s)
-    moment = datetime.datetime.fromtimestamp(whole, datetime.UTC)
-    return f"{moment:%Y-%m-%dT%H:%M:%S}.{int((unix_s - whole) * 1e9):09d}Z"
+    return f"{_second(whole)}.{int((unix_s - whole) * 1e9):09d}Z"
+
+
+@functools.lru_cache(maxsize=1)
+def _second(unix_s: int) -> str:
+    return f"{datetime.datetime.fromtimestamp(unix_s, datetime.UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 class ContainerLog:

@@ -37,6 +37,8 @@ class Segment:
         self.receive_whole = eth0.receive_whole
         self.takes_whole: Callable[[int], bool] = eth0.takes_whole
         eth0.takes_whole = lambda ip: ip in self._local or self.takes_whole(ip)
+        self.send_now: Callable[[Egress | Whole], bool] = eth0.send_now
+        eth0.send_now = lambda item: self._leaves(item) and self.send_now(item)
         outside.takes_whole = lambda ip: True
 
     def add_local(self, ip: int, mac: bytes) -> None:
@@ -85,6 +87,9 @@ class Segment:
                 leaving.append(item)
             pending[:] = leaving
         return pending
+
+    def _leaves(self, item: Egress | Whole) -> bool:
+        return item.dst_ip not in self._local and not (self._shared and self._is_for_server(item))
 
     def _is_for_server(self, item: Egress | Whole) -> bool:
         """True for TCP to a port that ``outside`` has at a remote node's address."""

@@ -8,6 +8,7 @@ image.
 from __future__ import annotations
 
 import email.utils
+import functools
 import posixpath
 from typing import TYPE_CHECKING, Final
 
@@ -68,7 +69,7 @@ class DefaultSite:
         kind = type_of(target)
         etag = f'"{int(modified):x}-{size:x}"'
         since = request.headers.get("If-Modified-Since", "")
-        last_modified = email.utils.formatdate(modified, usegmt=True)
+        last_modified = _http_date(int(modified))
         tail = {"Last-Modified": last_modified, "Connection": self._connection(request)}
         if request.headers.get("If-None-Match") == etag or since == last_modified:
             return web.Response(status=304, headers={**self._head(), **tail, "ETag": etag})
@@ -120,7 +121,7 @@ class DefaultSite:
         return web.Response(status=status, reason=reason, body=body, headers=headers)
 
     def _head(self) -> dict[str, str]:
-        date = email.utils.formatdate(self._ctx.clock.time(), usegmt=True)
+        date = _http_date(int(self._ctx.clock.time()))
         return {"Server": f"nginx/{self._version}", "Date": date}
 
     def _connection(self, request: web.BaseRequest) -> str:
@@ -149,3 +150,8 @@ class DefaultSite:
 def _request_line(request: web.BaseRequest) -> str:
     version = request.version
     return f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}"
+
+
+@functools.lru_cache(maxsize=8)  # now, and the times of a few files
+def _http_date(unix_s: int) -> str:
+    return email.utils.formatdate(unix_s, usegmt=True)

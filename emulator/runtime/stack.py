@@ -13,6 +13,7 @@ import contextvars
 import copy
 import errno
 import socket
+from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from podwire.emulator.addr import format_ip, parse_ip
@@ -148,7 +149,17 @@ class StackPing:
     def __init__(self, sock: PingSocket) -> None:
         self._socket = sock
         self._arrived = asyncio.Event()
-        sock.notify = self._arrived.set
+        self._now = asyncio.get_running_loop().time
+        # When each answer in the socket's queue came.
+        self._stamps: deque[float] = deque()
+        # How long the last one that was received had been there: no part of a round trip, as for
+        # programs that ask Linux for SO_TIMESTAMP.
+        self.waited_s = 0.0
+        sock.notify = self._note_arrival
+
+    def _note_arrival(self) -> None:
+        self._stamps.append(self._now())
+        self._arrived.set()
 
     def __enter__(self) -> StackPing:
         return self
@@ -176,6 +187,7 @@ class StackPing:
         while (answer := self._socket.receive()) is None:
             self._arrived.clear()
             await self._arrived.wait()
+        self.waited_s = self._now() - self._stamps.popleft()
         return answer
 
     def close(self) -> None:
@@ -379,4 +391,4 @@ class StackNetwork(AsyncioNetwork):
                     answer = await sock.receive()
             except TimeoutError:
                 return None
-            return PingResult(answer, self._loop.time() - began)
+            return PingResult(answer, self._loop.time() - sock.waited_s - began)

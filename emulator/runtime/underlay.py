@@ -42,6 +42,9 @@ SOURCE_PORT_TRIES: Final = 100
 # iteration cannot send meanwhile.
 MAX_RECEIVES_PER_TURN: Final = 64
 MAX_BYTES_PER_TURN: Final = 128 * 1024
+# After a pause of so many seconds a packet leaves at once; those that follow it leave together, at
+# the end of the loop's iteration.
+IDLE_S: Final = 0.001
 # WHOLE_MARK, with which no IPv4 packet begins; whether it is VXLAN; its source port; the size of
 # the pieces.
 WHOLE: Final = struct.Struct("!B?HH")
@@ -66,8 +69,9 @@ class Egress(Protocol):
 class UnderlayDevice(Protocol):
     """The emulated NIC, as the driver sees it."""
 
-    # The driver sets it.
+    # The driver sets them.
     takes_whole: Callable[[int], bool]
+    send_now: Callable[[Any], bool]
 
     @property
     def egress(self) -> MutableSequence[Any]:
@@ -248,6 +252,7 @@ class UnderlayDriver:
         self._sources: list[UnderlaySocket] = []
         self._by_port: dict[int, UnderlaySocket] = {}
         self._sockets: list[UnderlaySocket] = []
+        self._idle_at = 0.0
         self._unknown_sent = 0
         self._unknown_received = 0
 
@@ -267,6 +272,7 @@ class UnderlayDriver:
         self._by_port = {sock.address[1]: sock for sock in self._sources}
         self._loop.add_reader(self._vxlan.fileno(), self._read_vxlan, self._vxlan)
         self._loop.add_reader(self._carrier.fileno(), self._read_carrier, self._carrier)
+        self._device.send_now = self._send_now
         if self._is_sibling is not None and self._offload:
             self._device.takes_whole = self._takes_whole
         self._driver.start()
@@ -429,16 +435,28 @@ class UnderlayDriver:
         pending: list[Egress | Whole] = list(egress)
         egress.clear()
         for item in pending:
-            peer = self._peers.get(item.dst_ip)
-            if peer is None:
-                self._unknown_sent += 1
-            elif item.kind == "vxlan" and not isinstance(item, Whole):
-                sock = self._by_port.get(item.src_port) or self._sources[0]
-                self._send(sock, peer.vxlan, item)
-            elif self._carrier is not None:
-                # Nodes do not trust the carrier port: other users have it at other addresses.
-                sock = self._carrier if self._held is None else self._sources[0]
-                self._send(sock, peer.carrier, item)
+            self._send_to_peer(item)
+        self._idle_at = self._loop.time() + IDLE_S
+
+    def _send_now(self, item: Egress | Whole) -> bool:
+        now = self._loop.time()
+        if now < self._idle_at or self._carrier is None:
+            return False
+        self._idle_at = now + IDLE_S
+        self._send_to_peer(item)
+        return True
+
+    def _send_to_peer(self, item: Egress | Whole) -> None:
+        peer = self._peers.get(item.dst_ip)
+        if peer is None:
+            self._unknown_sent += 1
+        elif item.kind == "vxlan" and not isinstance(item, Whole):
+            sock = self._by_port.get(item.src_port) or self._sources[0]
+            self._send(sock, peer.vxlan, item)
+        elif self._carrier is not None:
+            # Nodes do not trust the carrier port: other users have it at other addresses.
+            sock = self._carrier if self._held is None else self._sources[0]
+            self._send(sock, peer.carrier, item)
 
     def _send(self, sock: UnderlaySocket, to: Address, item: Egress | Whole) -> None:
         if isinstance(item, Whole):

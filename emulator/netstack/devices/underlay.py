@@ -90,7 +90,7 @@ class Whole(NamedTuple):
         return gso.is_super_segment(payload, 0, self.gso_size)
 
 
-def _nobody(ip: int) -> bool:
+def _never(what: object) -> bool:
     return False
 
 
@@ -112,7 +112,9 @@ class Underlay(Device):
         # None while all packets arrive at once.
         self.wire: Wire | None = None
         # Whether a peer can be sent super-segments now.
-        self.takes_whole: Callable[[int], bool] = _nobody
+        self.takes_whole: Callable[[int], bool] = _never
+        # Takes what would be the first in ``egress``, if it need not wait there for others.
+        self.send_now: Callable[[Egress | Whole], bool] = _never
 
     # -- peers -----------------------------------------------------------------------------------
 
@@ -166,6 +168,8 @@ class Underlay(Device):
             self.ns.count_drop(drop, None)
 
     def _queue(self, item: Egress | Whole) -> Drop | None:
+        if not self.egress and self.send_now(item):
+            return None
         if len(self.egress) >= MAX_EGRESS:
             return Drop(DropReason.QUEUE_FULL, f"{self.name}: {MAX_EGRESS} batches wait")
         self.egress.append(item)

@@ -7,6 +7,7 @@ import struct
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.netstack.sock.errors import PacketTooLongError
 from podwire.emulator.netstack.sock.udp import raise_drop, unreachable_error
 from podwire.emulator.wire.checksum import checksum
 
@@ -39,14 +40,6 @@ class EchoAnswer(NamedTuple):
     size: int
     data: bytes
     mtu: int = 0
-
-
-class PacketTooLongError(OSError):
-    """EMSGSIZE for a request that may not be fragmented; ``mtu`` is the route's."""
-
-    def __init__(self, mtu: int) -> None:
-        super().__init__(errno.EMSGSIZE, "Message too long")
-        self.mtu = mtu
 
 
 def _nothing() -> None:

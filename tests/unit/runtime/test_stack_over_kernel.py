@@ -18,6 +18,7 @@ from podwire.emulator.netstack.ip.fib import Route
 from podwire.emulator.netstack.kernel import Kernel
 from podwire.emulator.netstack.records import NeighState
 from podwire.emulator.netstack.sock.tcp_state import State
+from podwire.emulator.runtime import underlay
 from podwire.emulator.runtime.sniffers import Sniffers
 from podwire.emulator.runtime.stack import StackNetwork
 from podwire.emulator.runtime.stack_http import StackConnector, StackSite
@@ -331,3 +332,17 @@ async def test_both_nodes_see_the_same_outer_packet(cluster: Cluster) -> None:
     # From the outer UDP header on they are byte for byte the same, source port included.
     assert [frame[34:] for frame in requests["a"]] == [frame[34:] for frame in requests["b"]]
     assert all(first <= int.from_bytes(f[34:36], "big") <= last for f in requests["b"])
+
+
+async def test_a_packet_on_an_idle_line_leaves_at_once_and_others_together(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert await cluster.a.pod.ping(POD_B)
+    monkeypatch.setattr(underlay, "IDLE_S", 60.0)
+    await asyncio.sleep(0.002)  # the line's pause
+    before = cluster.a.driver.counters().sent
+    with cluster.a.pod.open_ping() as sock:
+        for seq in range(3):
+            sock.send(POD_B, seq)
+        assert cluster.a.driver.counters().sent == before + 1
+        assert [(await sock.receive()).seq for _ in range(3)] == [0, 1, 2]

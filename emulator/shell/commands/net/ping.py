@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.addr import format_ip, parse_ip
 from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.sock.ping import PacketTooLongError
+from podwire.emulator.netstack.sock.errors import PacketTooLongError
 from podwire.emulator.shell.context import Command, ShellContext, os_error_text, parse_seconds
 from podwire.emulator.shell.input import split_options
 from podwire.emulator.shell.names import ResolveError, resolve
@@ -339,8 +339,8 @@ class _Session:
 
     def _send(self, seq: int) -> None:
         self._stats.sent += 1
-        self._sent_at[seq] = self._ctx.clock.monotonic()
         payload = bytes(index & 255 for index in range(self._options.size))
+        self._sent_at[seq] = self._ctx.clock.monotonic()
         self._sock.send(
             self._address,
             seq,
@@ -407,7 +407,7 @@ class _Session:
         sent_at = self._sent_at.get(answer.seq)
         if sent_at is None:
             return
-        rtt_ms = (self._ctx.clock.monotonic() - sent_at) * 1000
+        rtt_ms = (self._ctx.clock.monotonic() - self._sock.waited_s - sent_at) * 1000
         self._stats.add(rtt_ms)
         if self._options.quiet:
             return
