@@ -45,8 +45,10 @@ class HostLocal:
         # Path takes as long as the system calls, and each pod needs dozens of them.
         self._folder = str(self._dir)
         # What files say, by name.  To read them all again for each new pod would take longer than
-        # the rest of its address; only their names are looked at again, which others may change.
+        # the rest of its address; the names are looked at again if others have changed the folder.
         self._known: dict[str, str] = {}
+        # The folder's time of change when all its names were known.
+        self._known_at = 0
 
     @contextlib.contextmanager
     def _locked(self) -> Iterator[None]:
@@ -144,7 +146,10 @@ class HostLocal:
 
     def _files(self) -> dict[str, str]:
         """All files by name, and what those of assigned addresses say."""
-        known, names = self._known, set(os.listdir(self._folder))
+        known, changed_at = self._known, os.stat(self._folder).st_mtime_ns
+        if known and changed_at == self._known_at:
+            return known
+        names, self._known_at = set(os.listdir(self._folder)), changed_at
         for name in known.keys() - names:
             del known[name]
         for name in names - known.keys():
@@ -191,6 +196,7 @@ class HostLocal:
         finally:
             os.close(handle)
         self._known[text] = content
+        self._known_at = os.stat(self._folder).st_mtime_ns
         return True
 
 

@@ -1,7 +1,8 @@
 """Collects a node's garbage when its work is done.
 
 Python collects after a number of new objects, which pods that start are too: it looks at all of
-them and finds nothing.  Pods that end leave garbage, and the next ones would take new pages.
+them and finds nothing.  Pods that end leave garbage, and the next ones would take new pages.  So
+a node that finds nothing looks less often, and once more when its work is done.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import gc
 import time
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.runtime.memory import trim
 from podwire.emulator.runtime.ticks import until_tick
 
 if TYPE_CHECKING:
@@ -23,10 +25,38 @@ WORK_S: Final = 0.05
 # More new objects than this are collected although there was no work: an idle node's heartbeats
 # leave a few each.
 MAX_NEW: Final = 700
+# While pods come and go a node collects after as many new objects as 12 pods have; while they only
+# come, after up to as many as 200 have.  It takes milliseconds, since the objects from before the
+# fork are left out.
+LEAST_OBJECTS: Final = 4_000
+MOST_OBJECTS: Final = 64_000
+# Less garbage than this is none: what three pods leave.
+FEW_FOUND: Final = 400
+
+
+def next_threshold(threshold: int, found: int) -> int:
+    """After how many new objects to collect, when the last time found so much garbage."""
+    return min(4 * threshold, MOST_OBJECTS) if found < FEW_FOUND else LEAST_OBJECTS
+
+
+def collect_by_need() -> None:
+    """Set the collector of this process so."""
+
+    def adapt(phase: str, info: dict[str, int]) -> None:
+        if phase == "stop":
+            gc.set_threshold(next_threshold(gc.get_threshold()[0], info["collected"]), 0, 0)
+
+    gc.set_threshold(LEAST_OBJECTS, 0, 0)
+    gc.callbacks.append(adapt)
+
+
+def _collect_all() -> None:
+    trim()
+    gc.set_threshold(LEAST_OBJECTS, 0, 0)
 
 
 async def collect_when_idle(
-    collect: Callable[[], object] = gc.collect, used_s: Callable[[], float] = time.process_time
+    collect: Callable[[], object] = _collect_all, used_s: Callable[[], float] = time.process_time
 ) -> None:
     """Collect once after each time of work; returns only when cancelled."""
     had_work, before_s = True, used_s()

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import gc
 import itertools
 import os
 import ssl
@@ -24,7 +23,7 @@ from podwire.agents.kubeproxy.iptables import first_rules
 from podwire.agents.node.boot import mac_of
 from podwire.agents.node.config import NodeConfig, Relay
 from podwire.agents.node.daemon import run_node
-from podwire.agents.node.garbage import collect_when_idle
+from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.addr import Prefix, format_ip, format_mac
 from podwire.emulator.cluster.control_plane_role import kubeconfig
@@ -66,11 +65,6 @@ UNRELATED: Final = (
     (Mapping, (str,)),
     (os.PathLike, (str,)),
 )
-# While a node works it collects its garbage after 4,000 new objects: as many as 12 pods have, of
-# which next to none is garbage.  Pods that come and go take new memory until then.  The rest is
-# collected after the work (``node/garbage.py``), in some milliseconds, since the objects from
-# before the fork are left out.
-COLLECTIONS: Final = (4_000, 0, 0)
 # More nodes than this for each processor are a crowd.
 NODES_PER_PROCESSOR: Final = 8
 # The nice value of a crowd's nodes: a tenth of the CPU weight of etcd and the control plane.
@@ -223,7 +217,7 @@ async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
         # It does not take the processor from a server that wakes it.
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    gc.set_threshold(*COLLECTIONS)
+    collect_by_need()
     collecting = asyncio.create_task(collect_when_idle(), name="node.garbage")
     try:
         await run_node(config, env)

@@ -7,6 +7,7 @@ something in the cluster changes, but not before the end of its backoff.
 from __future__ import annotations
 
 import heapq
+import math
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -46,6 +47,8 @@ class SchedulingQueue:
         self._backoff: dict[str, None] = {}
         # Pods that fit nowhere, while nothing has changed since.
         self._unschedulable: dict[str, None] = {}
+        # No pod that waits is due before; so ``pop`` need not look at all of them each time.
+        self._none_until = math.inf
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -70,7 +73,8 @@ class SchedulingQueue:
 
     def pop(self, now: float) -> PodInfo | None:
         """The next pod to schedule, None if there is none; then call ``failed`` or ``remove``."""
-        self._wake_due(now)
+        if now >= self._none_until:
+            self._wake_due(now)
         while self._active:
             _, _, uid = heapq.heappop(self._active)
             entry = self._entries.get(uid)
@@ -95,6 +99,8 @@ class SchedulingQueue:
         # If something changed during the attempt, the pod may fit by now.
         waits = self._backoff if retry or entry.changed else self._unschedulable
         waits[uid] = None
+        due = entry.backoff_until if waits is self._backoff else now + MAX_UNSCHEDULABLE_S
+        self._none_until = min(self._none_until, due)
 
     def wake_all(self, now: float) -> None:
         """Try all unschedulable pods again after their backoff, as the cluster has changed."""
@@ -119,6 +125,7 @@ class SchedulingQueue:
         overdue = now - MAX_UNSCHEDULABLE_S
         for uid in [u for u in self._unschedulable if self._entries[u].attempted_at <= overdue]:
             self._activate(uid)
+        self._none_until = math.inf if (due := self.next_due()) is None else due
 
     def _activate(self, uid: str) -> None:
         self._backoff.pop(uid, None)
