@@ -7,7 +7,7 @@ PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-com
 # Tests start many processes: without bytecode each of them would compile everything anew.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test thorough lint types contracts suite unit setup torture conformance clients bench bench-quick clean
+.PHONY: demo test thorough lint types contracts suite unit setup torture conformance clients bench bench-quick compiled pure wheel clean
 
 setup: $(VENV)/.installed
 
@@ -91,5 +91,18 @@ bench-quick: BASE ?= HEAD
 bench-quick: setup
 	$(BIN)/python -m tests.bench.quick $(BASE)
 
-clean:
+# The packet path in C, beside its sources: three minutes.  Python then ignores changes to those
+# until "make pure" or the next "make compiled".
+compiled: setup
+	$(BIN)/python hatch_build.py
+
+pure:
+	find emulator -name '*.so' -delete
+
+# The pure wheel, and one with the packet path in C for the Python of this environment.
+wheel: setup
+	$(BIN)/hatchling build -t wheel
+	HATCH_BUILD_HOOK_ENABLE_CUSTOM=1 $(BIN)/hatchling build -t wheel
+
+clean: pure
 	rm -rf $(VENV) dist .mypy_cache .ruff_cache .pytest_cache .import_linter_cache .hypothesis

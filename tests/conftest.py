@@ -64,6 +64,12 @@ def pytest_configure(config: pytest.Config) -> None:
     In a quick one Hypothesis does not read the source of every module for constants to try: that
     takes longer than most of the examples, and another module would mean other examples.
     """
+    for library in Path(__file__).parents[1].glob("emulator/[nw]*/**/*.so"):
+        source = library.with_name(f"{library.name.partition('.')[0]}.py")
+        if source.exists() and source.stat().st_mtime > library.stat().st_mtime:
+            raise pytest.UsageError(
+                f"{source} is newer than its library: make compiled, or make pure"
+            )
     if config.getoption("--hypothesis-profile", None) == "quick":
         providers._get_local_constants = lambda: providers._local_constants
 

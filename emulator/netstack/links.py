@@ -90,7 +90,7 @@ class Links:
                 return
             case "bridge":
                 device = Bridge(self._ns, name, address, mac_given=mac is not None)
-                device.fdb.ageing_s = _int(attrs, "ageing_s", AGEING_S)
+                device.fdb.ageing_s = float(_int(attrs, "ageing_s", AGEING_S))
                 device.fdb.entries[address] = FdbEntry(address, local=True)
             case "vxlan":
                 device = self._make_vxlan(name, address, attrs)

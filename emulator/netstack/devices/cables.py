@@ -7,6 +7,7 @@ other end, happens on its own cable in both directions.
 
 from __future__ import annotations
 
+from collections.abc import MutableMapping  # noqa: TC003 - mypyc looks up the types of fields
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -18,8 +19,6 @@ from podwire.emulator.netstack.skb import Skb
 from podwire.emulator.wire.ethernet import ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
-    from collections.abc import MutableMapping
-
     from podwire.emulator.netstack.devices.impairment import Impairment
     from podwire.emulator.netstack.devices.plain import Veth
     from podwire.emulator.netstack.kernel import Kernel

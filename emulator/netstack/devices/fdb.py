@@ -50,7 +50,7 @@ class Fdb:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._timer: Timer | None = None
-        self.ageing_s: float = AGEING_S
+        self.ageing_s = float(AGEING_S)
         self.entries: dict[bytes, FdbEntry] = {}
 
     def learn(self, skb: Skb, *, port: Device | None = None, dst: int = 0) -> None:

@@ -83,7 +83,7 @@ class Vxlan(Device):
         self.srcport = srcport
         self.ttl = ttl
         self.fdb = Fdb(ns.kernel)
-        self.fdb.ageing_s = ageing_s
+        self.fdb.ageing_s = float(ageing_s)
         self._header = vxlan.header(vni)
         self._ident = 0
         # Outer packets stay in the namespace where the tunnel was made, also if the device is

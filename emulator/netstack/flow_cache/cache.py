@@ -79,6 +79,8 @@ class FlowCache:
         if self._generation != kernel.generation:
             return
         kind = EchoEntry if data[offset + 9] == ICMP else FlowEntry
+        if kind is EchoEntry and not EchoEntry.can_repeat(data, offset, flow):
+            return
         entry = kind.of(data, offset, flow, outer=outer)
         if entry is not None:
             if len(self._entries) >= MAX_ENTRIES:

@@ -17,14 +17,10 @@ class EchoEntry(FlowEntry):
 
     __slots__ = ()
 
-    @classmethod
-    def of(
-        cls, data: bytes, offset: int, flow: FlowLog, *, outer: bool = False
-    ) -> FlowEntry | None:
-        """See ``FlowEntry``."""
-        if data[offset + 20 :] != flow.outputs[0].data[20:]:
-            return None
-        return super().of(data, offset, flow, outer=outer)
+    @staticmethod
+    def can_repeat(data: bytes, offset: int, flow: FlowLog) -> bool:
+        """Whether nothing behind the IPv4 header was changed."""
+        return data[offset + 20 :] == flow.outputs[0].data[20:]
 
     def run(self, payload: bytes, position: int, size: int, prefix: int, now: float) -> int:
         """Take the datagram at ``position``: pings do not come in bulk."""
@@ -49,7 +45,7 @@ class EchoEntry(FlowEntry):
         return b"".join((*head, self._new_tail[:8], data[20:]))
 
     def _deliver(self, data: bytes, gso_size: int) -> None:
-        ns: NetNs = self._receiver  # type: ignore[assignment]
+        ns: NetNs = self._receiver
         packet = Packet(data, in_dev=self._dev)
         drop = ns.icmp.receive(packet)
         if drop is not None:

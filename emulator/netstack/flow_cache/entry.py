@@ -290,7 +290,7 @@ class FlowEntry:
             self._deliver(data, 0)
 
     def _deliver(self, data: bytes, gso_size: int) -> None:
-        ns: NetNs = self._receiver  # type: ignore[assignment]
+        ns: NetNs = self._receiver
         packet = Packet(data, in_dev=self._dev, gso_size=gso_size)
         drop = ns.delivery.deliver(packet)
         if drop is not None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from podwire.emulator.netstack.devices.fdb import FdbEntry
@@ -69,7 +69,7 @@ class FlowOutput(NamedTuple):
     """
 
     kind: str
-    receiver: object
+    receiver: Any
     data: bytes
     prefix: bytes = b""
     peer: int = 0

@@ -13,13 +13,8 @@ from podwire.emulator.netstack.packet import IPIP
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from typing import Protocol
 
-    class IdentSource(Protocol):
-        """A tunnel: it numbers its outer packets."""
-
-        def next_ident(self) -> int: ...
-
+    from podwire.emulator.netstack.devices.tunnel import Ipip
 
 OUTER_LEN: Final = 20
 # Packet sizes a reader keeps structs for, as in entry.py.
@@ -49,13 +44,13 @@ def _sum(data: bytes) -> int:
 class OuterReader:
     """Removes the outer headers from packets of one flow."""
 
-    __slots__ = ("_const", "_first", "_middle", "_structs", "_tail")
+    __slots__ = ("_constant", "_first", "_middle", "_structs", "_tail")
 
     def __init__(self, header: bytes) -> None:
         self._first = header[:2]
         self._middle = header[6:10]
         self._tail = header[12:20]
-        self._const = (_sum(self._first) + _sum(self._middle) + _sum(self._tail)) % 0xFFFF
+        self._constant = (_sum(self._first) + _sum(self._middle) + _sum(self._tail)) % 0xFFFF
         self._structs: dict[int, struct.Struct] = {}
 
     def strip(self, batch: bytes, size: int) -> bytes:
@@ -67,7 +62,7 @@ class OuterReader:
             unpacker = struct.Struct(f"!2sHH4sH8s{size - OUTER_LEN}s")
             self._structs[size] = unpacker
         first, middle, tail = self._first, self._middle, self._tail
-        const = self._const + size
+        const = self._constant + size
         out: list[bytes] = []
         for one, total, ident, two, check, three, inner in unpacker.iter_unpack(batch):
             if (
@@ -85,18 +80,18 @@ class OuterReader:
 class OuterWriter:
     """Writes outer headers before packets of one flow, with identifications of their tunnel."""
 
-    __slots__ = ("_const", "_first", "_middle", "_tail", "_tunnel")
+    __slots__ = ("_constant", "_first", "_middle", "_tail", "_tunnel")
 
-    def __init__(self, header: bytes, tunnel: IdentSource) -> None:
+    def __init__(self, header: bytes, tunnel: Ipip) -> None:
         self._first = header[:2]
         self._middle = header[6:10]
         self._tail = header[12:20]
-        self._const = (_sum(self._first) + _sum(self._middle) + _sum(self._tail)) % 0xFFFF
+        self._constant = (_sum(self._first) + _sum(self._middle) + _sum(self._tail)) % 0xFFFF
         self._tunnel = tunnel
 
     def wrap(self, packets: Sequence[bytes]) -> list[bytes]:
         """Each packet behind a header of its own."""
-        first, middle, tail, const = self._first, self._middle, self._tail, self._const
+        first, middle, tail, const = self._first, self._middle, self._tail, self._constant
         number, pack = self._tunnel.next_ident, _VARIABLE.pack
         out: list[bytes] = []
         for data in packets:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 30.0  # net.ipv4.ipfrag_time
 # Bytes of fragments a namespace keeps (net.ipv4.ipfrag_high_thresh), each with the memory it takes
 # beside its payload, as the kernel counts the whole buffer.
-HIGH_THRESHOLD: Final = 4 * 1024 * 1024
+HIGH_THRESHOLD = 4 * 1024 * 1024
 PIECE_OVERHEAD: Final = 512
 # Fragments of one packet: 65,535 bytes in pieces of 8 would be thousands, which no real sender
 # makes.
@@ -113,7 +113,7 @@ class Reassembler:
         self._forget(key)
         first = queue.first
         assert first is not None
-        body = b"".join(queue.pieces[offset] for offset in sorted(queue.pieces))
+        body = b"".join([queue.pieces[offset] for offset in sorted(queue.pieces)])
         header = first.data[: first.header_len]
         ident = header[4] << 8 | header[5]
         df = (header[6] << 8) & ipv4.DF

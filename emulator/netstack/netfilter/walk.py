@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     )
 
 # Below this many rules a plain walk is faster than the index.
-INDEX_MIN_RULES: Final = 8
+INDEX_MIN_RULES = 8
 # Merged rule lists kept a chain: one for each (address, port) pair that occurs in its rules and in
 # traffic.  Scans over all ports of all addresses must not fill the memory.
 MAX_MERGED: Final = 4096

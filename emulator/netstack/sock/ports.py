@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 EPHEMERAL_FIRST: Final = 32768  # net.ipv4.ip_local_port_range
-EPHEMERAL_LAST: Final = 60999
+EPHEMERAL_LAST = 60999
 
 
 def pick_port(rng: random.Random, taken: Callable[[int], bool]) -> int | None:

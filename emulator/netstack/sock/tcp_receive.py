@@ -8,7 +8,7 @@ from podwire.emulator.netstack.sock.ranges import RangeSet
 
 # What one connection may hold unread: between Linux's tcp_rmem default (128 KiB) and maximum
 # (6 MiB); at 1 Gbit/s it is 4 ms of data, many times the round trip between two nodes.
-RECEIVE_BUFFER: Final = 512 * 1024
+RECEIVE_BUFFER = 512 * 1024
 MAX_SACK_BLOCKS: Final = 4  # RFC 2018 section 3: 40 bytes of options hold four
 
 

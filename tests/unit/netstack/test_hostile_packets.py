@@ -166,12 +166,14 @@ class TestCachedFlows:
         root = net.kernels[1].root
         sender, receiver = connected(net, net.pod(0, 2), root, "172.17.4.202")
         arrived = []
-        nic = root.device("eth0")
-        receive = nic.receive_carrier
-        nic.receive_carrier = lambda data, cut: (arrived.append(data), receive(data, cut))
+        capture = net.kernels[1].capture(
+            root, "eth0", lambda at, frame, out: out or arrived.append(frame[14:])
+        )
+        transfer(net, sender, receiver, b"x" * 3000)
+        capture.close()
         transfer(net, sender, receiver, b"x" * 3000)
         before = dropped(root, DropReason.BAD_HEADER)
-        receive(arrived[-1][:60] * 2, size)
+        root.device("eth0").receive_carrier(arrived[-1][:60] * 2, size)
         assert dropped(root, DropReason.BAD_HEADER) > before
 
     def test_a_shorter_mtu_at_the_far_end_of_a_veth_holds(self) -> None:
