@@ -15,7 +15,7 @@ from podwire.emulator.runtime.memory import trim
 from podwire.emulator.runtime.ticks import until_tick
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
 # How often to look whether there is work, and the processor time that a node uses meanwhile if
 # there is any.  Of a hundred that share one processor each gets twice as much; an idle one needs a
@@ -32,27 +32,41 @@ LEAST_OBJECTS: Final = 4_000
 MOST_OBJECTS: Final = 64_000
 # Less garbage than this is none: what three pods leave.
 FEW_FOUND: Final = 400
+# Collections in a row that may find none although pods end: only each fourth looks at all objects.
+MOST_IN_VAIN: Final = 3
 
 
-def next_threshold(threshold: int, found: int) -> int:
-    """After how many new objects to collect, when the last time found so much garbage."""
-    return min(4 * threshold, MOST_OBJECTS) if found < FEW_FOUND else LEAST_OBJECTS
+class Thresholds:
+    """Sets the collector of this process by what it finds; it is a callback of ``gc``."""
+
+    def __init__(self, set_threshold: Callable[[int, int, int], None] = gc.set_threshold) -> None:
+        self._set_threshold = set_threshold
+        self._in_vain = 0
+
+    def __call__(self, phase: str, info: Mapping[str, int]) -> None:
+        if phase == "stop":
+            self._in_vain = self._in_vain + 1 if info["collected"] < FEW_FOUND else 0
+            more = 4 ** min(max(0, self._in_vain - MOST_IN_VAIN), 8)
+            self._set_threshold(min(LEAST_OBJECTS * more, MOST_OBJECTS), 0, 0)
+
+    def begin_anew(self) -> None:
+        """The next work may be of another kind."""
+        self._in_vain = 0
+        self._set_threshold(LEAST_OBJECTS, 0, 0)
+
+
+_THRESHOLDS: Final = Thresholds()
 
 
 def collect_by_need() -> None:
-    """Set the collector of this process so."""
-
-    def adapt(phase: str, info: dict[str, int]) -> None:
-        if phase == "stop":
-            gc.set_threshold(next_threshold(gc.get_threshold()[0], info["collected"]), 0, 0)
-
-    gc.set_threshold(LEAST_OBJECTS, 0, 0)
-    gc.callbacks.append(adapt)
+    """From now on."""
+    _THRESHOLDS.begin_anew()
+    gc.callbacks.append(_THRESHOLDS)
 
 
 def _collect_all() -> None:
     trim()
-    gc.set_threshold(LEAST_OBJECTS, 0, 0)
+    _THRESHOLDS.begin_anew()
 
 
 async def collect_when_idle(

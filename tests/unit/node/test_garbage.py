@@ -59,7 +59,8 @@ async def test_an_idle_node_collects_what_its_heartbeats_leave(
 
 
 def test_a_node_that_finds_no_garbage_looks_less_often() -> None:
-    thresholds = [garbage.LEAST_OBJECTS]
-    for found in (0, 10, 0, 5000, 0):
-        thresholds.append(garbage.next_threshold(thresholds[-1], found))
-    assert thresholds == [4000, 16_000, 64_000, 64_000, 4000, 16_000]
+    seen: list[int] = []
+    thresholds = garbage.Thresholds(lambda first, *others: seen.append(first // 1000))
+    for found in (0, 10, 0, 5000, 0, 0, 0, 0, 0, 0, 5000):
+        thresholds("stop", {"collected": found})
+    assert seen == [4, 4, 4, 4, 4, 4, 4, 16, 64, 64, 4]
