@@ -15,8 +15,11 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
 	  { echo "podwire needs Python 3.11 or newer; set PYTHON=..." >&2; exit 2; }
 	$(PYTHON) -m venv $(VENV)
-	$(PIP) --require-hashes -r requirements-dev.lock
+	@# Meanwhile bytecode is made: where PYTHONDONTWRITEBYTECODE is set, no start would make it.
+	$(BIN)/python -m compileall -q podwire podwire/emulator/ podwire/agents/ podwire/etcd/ & \
+	  $(PIP) --require-hashes -r requirements-dev.lock && wait $$!
 	$(PIP) --no-deps --no-build-isolation -e .
+	@$(BIN)/python -c 'import podwire.emulator.cluster.controlplane, podwire.emulator.cluster.roles'
 	@touch $@
 
 demo: setup
@@ -25,21 +28,19 @@ demo: setup
 test: setup
 	@$(BESIDE) suite lint types contracts
 
-# Every test there is: before a release, and after changes far below.
+# The same tests with more examples and seeds: before a release, and after changes far below.
 thorough: setup
 	@$(BESIDE) suite lint types contracts TESTS=
 
 # Tests wait for clusters now and then, so the checks run beside them; every one that fails is shown.
 BESIDE = $(MAKE) --no-print-directory --keep-going --jobs 2
-TESTS := -m "not thorough" --hypothesis-profile brief
+TESTS := --hypothesis-profile brief
 
-# Four workers for two processors, for the same reason; the files with clusters come first.  What
+# Two processes more than processors, for the same reason; the files with clusters come first.  What
 # fails in this crowd has to pass alone.
 suite: setup
 	@rm -f .pytest_cache/v/cache/lastfailed
-	@# Else each worker compiles everything.
-	@$(BIN)/pytest --collect-only -q tests examples >/dev/null || true
-	$(BIN)/pytest -n 4 --dist loadfile --no-loadscope-reorder $(TESTS) tests examples || \
+	$(BIN)/python -m pytest -p tests.support.side_by_side --waiting 2 $(TESTS) tests examples || \
 	  $(BIN)/python -m tests.support.alone $(TESTS)
 
 lint: setup

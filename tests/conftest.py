@@ -75,9 +75,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_collection(session: pytest.Session) -> Iterator[None]:
+def pytest_collection() -> Iterator[None]:
     """Keep modules and tests out of garbage collections: they stay, and are most of all objects."""
-    _begin_elsewhere(session.config)
     gc.disable()
     try:
         return (yield)
@@ -86,22 +85,9 @@ def pytest_collection(session: pytest.Session) -> Iterator[None]:
         gc.enable()
 
 
-def _begin_elsewhere(config: pytest.Config) -> None:
-    """Let each worker of xdist begin with other files, so that they share the compiling.
-
-    In a fresh checkout that is most of what a worker does before its first test.
-    """
-    worker = getattr(config, "workerinput", None)
-    if worker is None or not all(Path(arg).is_dir() for arg in config.args):
-        return
-    files = [str(path) for arg in config.args for path in sorted(Path(arg).rglob("test_*.py"))]
-    first = len(files) * int(worker["workerid"].removeprefix("gw")) // worker["workercount"]
-    config.args[:] = files[first:] + files[:first]
-
-
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Put all workers' tests into one order: examples and e2e, which wait, before what computes."""
+    """Put examples and e2e, which wait, before what computes."""
     items.sort(key=lambda item: item.nodeid.partition("::")[0])
 
 

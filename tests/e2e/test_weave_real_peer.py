@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.harness import Podwire
+from tests.support.loopback_block import block_of
 from tests.support.waiting import until
 from tests.support.weave_go import build_peer, go_peer
 
@@ -22,7 +23,7 @@ kind: Cluster
 network: {type: weave, password: sesame}
 nodes: 2
 """
-BLOCK = f"127.{200 + os.getpid() % 50}.{os.getpid() // 50 % 250}"
+BLOCK = block_of("weave peer")
 
 
 async def test_real_peers_and_nodes_find_each_other(home: Path) -> None:

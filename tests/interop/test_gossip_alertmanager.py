@@ -15,12 +15,14 @@ import pytest
 from podwire.agents.gossip.core.events import MessageRefused
 from podwire.agents.gossip.core.streams import MemberState
 from tests.support.bgp_peers import WAIT_S, find
-from tests.support.gossip_daemons import BLOCK, running_member
+from tests.support.gossip_daemons import running_member
+from tests.support.loopback_block import block_of
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+BLOCK = block_of("alertmanager")
 CONFIG = "route: {receiver: none}\nreceivers: [{name: none}]\n"
 TEMPLATES = Path("/usr/share/prometheus/alertmanager/default.tmpl")
 

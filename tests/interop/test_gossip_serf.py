@@ -24,7 +24,8 @@ from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags
 from podwire.agents.gossip.parts.command import SERF
 from podwire.emulator.addr import parse_ip
-from tests.support.gossip_daemons import BLOCK, HostNetwork, running_member
+from tests.support.gossip_daemons import HostNetwork, running_member
+from tests.support.loopback_block import block_of
 from tests.support.serf_agent import serf_agent
 from tests.support.shells import make_context
 from tests.support.waiting import until
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 
     from tests.support.serf_agent import SerfAgent
 
+BLOCK = block_of("serf")
 KEY = bytes(range(32))
 
 

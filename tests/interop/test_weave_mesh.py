@@ -15,6 +15,7 @@ from podwire.agents.weave.core.mesh.mesh import Mesh
 from podwire.agents.weave.core.mesh.settings import MeshSettings
 from podwire.agents.weave.daemon import MeshDaemon
 from podwire.agents.weave.node_addresses import NodeAddresses
+from tests.support.loopback_block import block_of
 from tests.support.waiting import until
 from tests.support.weave_go import build_peer, go_peer
 
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.events import Event
 
 # A block of loopback addresses of this process.
-BLOCK = f"127.{200 + os.getpid() % 50}.{os.getpid() // 50 % 250}"
+BLOCK = block_of("weave mesh")
 OURS, THEIRS, FAR = f"{BLOCK}.1", f"{BLOCK}.2", f"{BLOCK}.3"
 OUR_NAME, THEIR_NAME, FAR_NAME = "02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"
 # How a connection ends that the other end has closed before this one.

@@ -26,9 +26,6 @@ if TYPE_CHECKING:
 
     from podwire.agents.gossip.core.events import Event
 
-# A block of loopback addresses of this process.
-BLOCK = f"127.{200 + os.getpid() % 50}.{os.getpid() // 50 % 250}"
-
 
 class HostNetwork:
     """The functions of ``StackNetwork`` that daemons use, on the host's real network."""

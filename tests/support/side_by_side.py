@@ -1,13 +1,13 @@
 """A plugin of pytest that runs the tests in several processes: ``-p`` loads it.
 
 The processes are forked when the tests are collected.  Workers of xdist each collect all of them,
-which takes as long as a tenth of the tests of ``make unit``, and tell more of each.  This is for
-tests that start no processes, and with ``--capture=sys``, for processes would share the files of
-another capture.
+which takes as long as a tenth of the tests, and tell more of each.  What a module computes from its
+process's number when it is imported is the same in all of them.
 """
 
 from __future__ import annotations
 
+import atexit
 import gc
 import itertools
 import multiprocessing
@@ -27,6 +27,8 @@ MAX_PROCESSES: Final = 8
 # A number of a file, in the pipe from which all processes take the next one.
 NUMBER_BYTES: Final = 4
 TERMINAL: Final = "terminalreporter"
+# The variable that is the same in all processes of a run, as with xdist.
+RUN: Final = "PYTEST_XDIST_TESTRUNUID"
 
 
 class _Sender:
@@ -60,6 +62,12 @@ def _run(
     numbers: int,
     pipe: connection.Connection,
 ) -> None:
+    # Handlers at the exit, and the files of the capture, are those of the first process.
+    atexit._clear()
+    capture = config.pluginmanager.getplugin("capturemanager")
+    capture.stop_global_capturing()
+    capture.start_global_capturing()
+    capture.suspend_global_capture()
     sender = _Sender(config, pipe)
     config.pluginmanager.unregister(name=TERMINAL)
     config.pluginmanager.register(sender, TERMINAL)
@@ -69,7 +77,15 @@ def _run(
         following = next(items, None)
         config.hook.pytest_runtest_protocol(item=item, nextitem=following)
         item = following
+    config.hook.pytest_unconfigure(config=config)
+    atexit._run_exitfuncs()
     pipe.send(None)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add ``--waiting``."""
+    what = "processes beyond one for each processor, as tests wait now and then"
+    parser.addoption("--waiting", type=int, default=1, help=what)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -88,8 +104,6 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     config = session.config
     if session.testsfailed or config.option.collectonly:
         return None  # pytest itself says what is wrong
-    if config.option.capture == "fd":
-        raise pytest.UsageError("-p tests.support.side_by_side needs --capture=sys")
     terminal: TerminalReporter = config.pluginmanager.getplugin(TERMINAL)
     terminal.showfspath = False  # files take turns
     files = [list(group) for _, group in itertools.groupby(session.items, lambda item: item.path)]
@@ -101,10 +115,11 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     # Else each process would look through the modules and tests of all for garbage.
     gc.freeze()
     running: dict[Any, Any] = {}
-    # One more than processors, as some tests wait.
-    for _ in range(min(len(os.sched_getaffinity(0)) + 1, MAX_PROCESSES)):
+    os.environ[RUN] = str(os.getpid())
+    processes = len(os.sched_getaffinity(0)) + config.option.waiting
+    for _ in range(min(processes, MAX_PROCESSES)):
         reader, writer = context.Pipe(duplex=False)
-        process = context.Process(target=_run, args=(config, files, numbers, writer), daemon=True)
+        process = context.Process(target=_run, args=(config, files, numbers, writer))
         process.start()
         writer.close()
         running[reader] = process

@@ -219,6 +219,13 @@ if __name__ == "__main__":
     for module in pkgutil.walk_packages(podwire.__path__, f"{podwire.__name__}."):
         if not module.name.endswith(".__main__"):
             importlib.import_module(module.name)
+    from podwire.agents.apiserver.definitions import shapes
+    from podwire.emulator.cluster import order, order_file, roles, spec
+
+    # What each cluster would compute again.
+    shapes()
+    roles.share_code(network := spec.load_spec("").network)
+    order.move_code_together(order_file.OrderFile(network.name).order)
     gc.freeze()  # forks would copy what the collector looks at
     gc.enable()
     _serve(socket.socket(fileno=int(sys.argv[1])))
