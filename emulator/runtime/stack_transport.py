@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 # Linux's tcp_wmem default (16 KiB) and maximum (4 MiB), and the size of the receive window it
 # fills.
 SEND_BUFFER: Final = 512 * 1024
+MAX_SEND_BUFFER: Final = 4 * 1024 * 1024
 HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
 MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
 
@@ -188,7 +189,13 @@ class StackTransport(asyncio.Transport):
 
     def get_write_buffer_size(self) -> int:
         """Bytes written beyond what the socket's own send buffer takes."""
-        return max(0, self._connection.send_queue - SEND_BUFFER)
+        beyond = self._connection.send_queue - SEND_BUFFER
+        if beyond <= 0:
+            return 0
+        # It grows with what may be on its way.
+        sender = self._connection.snd
+        more = min(sender.cc.cwnd, sender.max_window, MAX_SEND_BUFFER) - SEND_BUFFER
+        return max(0, beyond - max(0, more))
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
         return self._low, self._high

@@ -444,6 +444,8 @@ class TcpConnection:
             self._owe_ack()
         elif rcv.unacked >= 2 * rcv.mss:
             self._ack_now = True
+            if rcv.scale and self.snd.rtt.srtt is not None:
+                rcv.grow(now, self.snd.rtt.srtt)
         elif payload and self._delack_at is None:
             self._delack_at = now + DELAYED_ACK_S
         if rcv.eof or rcv.queued != before:

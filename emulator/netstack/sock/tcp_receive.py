@@ -6,9 +6,11 @@ from typing import Final
 
 from podwire.emulator.netstack.sock.ranges import RangeSet
 
-# What one connection may hold unread: between Linux's tcp_rmem default (128 KiB) and maximum
-# (6 MiB); at 1 Gbit/s it is 4 ms of data, many times the round trip between two nodes.
+# What one connection may hold unread at first: more than Linux's tcp_rmem default (128 KiB), for at
+# 1 Gbit/s it is 4 ms of data, some round trips between two nodes.
 RECEIVE_BUFFER = 512 * 1024
+# It grows up to tcp_rmem's maximum.
+MAX_RECEIVE_BUFFER: Final = 6 * 1024 * 1024
 MAX_SACK_BLOCKS: Final = 4  # RFC 2018 section 3: 40 bytes of options hold four
 
 
@@ -17,6 +19,8 @@ class Receiver:
 
     __slots__ = (
         "_chunks",
+        "_measured_at",
+        "_measured_from",
         "_newest",
         "_out_of_order",
         "_out_of_order_chunks",
@@ -44,6 +48,8 @@ class Receiver:
         self.unacked = 0  # bytes received in order since the last ACK went out
         self.fin_at: int | None = None
         self.eof = False
+        self._measured_at: float | None = None
+        self._measured_from = start
         self._chunks: list[bytes] = []
         self._out_of_order = RangeSet()
         self._out_of_order_chunks: dict[int, bytes] = {}
@@ -106,6 +112,17 @@ class Receiver:
         chunks.clear()
         self.queued = 0
         return data
+
+    def grow(self, now: float, rtt_s: float) -> None:
+        """Have room for twice what the program reads in a round trip (tcp_rcv_space_adjust)."""
+        read_to = self.next - self.queued
+        if self._measured_at is not None:
+            took_s = now - self._measured_at
+            if took_s < rtt_s or took_s <= 0:
+                return
+            wanted = int(2 * (read_to - self._measured_from) * rtt_s / took_s)
+            self.limit = max(self.limit, min(wanted, MAX_RECEIVE_BUFFER))
+        self._measured_at, self._measured_from = now, read_to
 
     def _edge(self) -> int:
         """The right edge to offer: never moves left, moves right in useful steps (RFC 9293
