@@ -5,8 +5,8 @@ datagrams on the node's port 8472, everything else that crosses the emulated phy
 whole IPv4 packets to its carrier port.
 
 To a sibling, a node of the same program on the same machine, a TCP super-segment goes uncut and
-without its checksum: as one datagram to the carrier port, behind ``WHOLE``.  While a program of the
-machine captures the loopback, each packet is a datagram of its own.
+without its checksum: as one datagram behind ``WHOLE``, the same way as its flow's other packets.
+While a program of the machine captures the loopback, each packet is a datagram of its own.
 """
 
 from __future__ import annotations
@@ -45,10 +45,9 @@ MAX_BYTES_PER_TURN: Final = 128 * 1024
 # After a pause of so many seconds a packet leaves at once; those that follow it leave together, at
 # the end of the loop's iteration.
 IDLE_S: Final = 0.001
-# WHOLE_MARK, with which no IPv4 packet begins; whether it is VXLAN; its source port; the size of
-# the pieces.
-WHOLE: Final = struct.Struct("!B?HH")
-WHOLE_MARK: Final = 0x0F
+# WHOLE_MARK, with which neither VXLAN nor IPv4 begins, and the size of the pieces.
+WHOLE: Final = struct.Struct("!4sH")
+WHOLE_MARK: Final = b"\x07PWS"
 
 
 class Egress(Protocol):
@@ -450,7 +449,7 @@ class UnderlayDriver:
         peer = self._peers.get(item.dst_ip)
         if peer is None:
             self._unknown_sent += 1
-        elif item.kind == "vxlan" and not isinstance(item, Whole):
+        elif item.kind == "vxlan":
             sock = self._by_port.get(item.src_port) or self._sources[0]
             self._send(sock, peer.vxlan, item)
         elif self._carrier is not None:
@@ -460,8 +459,7 @@ class UnderlayDriver:
 
     def _send(self, sock: UnderlaySocket, to: Address, item: Egress | Whole) -> None:
         if isinstance(item, Whole):
-            head = WHOLE.pack(WHOLE_MARK, item.kind == "vxlan", item.src_port, item.gso_size)
-            sock.send(to, head + item.payload, 0)
+            sock.send(to, WHOLE.pack(WHOLE_MARK, item.gso_size) + item.payload, 0)
         else:
             is_seen = item.segment_size > 0 and self._sniffers.are_there()
             sock.send(to, item.payload, item.segment_size, one_by_one=is_seen)
@@ -489,6 +487,8 @@ class UnderlayDriver:
             ip = origins.get(source if self._shared else source[0])
             if ip is None:
                 self._unknown_received += 1
+            elif _is_whole(batch):
+                self._device.receive_whole(ip, _whole(batch, "vxlan"))
             else:
                 receive(ip, source[1], batch.payload, batch.segment_size)
         self._driver.wake()
@@ -511,9 +511,7 @@ class UnderlayDriver:
             if origin not in origins:
                 self._unknown_received += 1
             elif _is_whole(batch):
-                _, is_vxlan, port, gso_size = WHOLE.unpack_from(batch.payload)
-                kind, payload = "vxlan" if is_vxlan else "carrier", batch.payload[WHOLE.size :]
-                self._device.receive_whole(origins[origin], Whole(0, kind, payload, gso_size, port))
+                self._device.receive_whole(origins[origin], _whole(batch, "carrier"))
             else:
                 receive(batch.payload, batch.segment_size)
         self._driver.wake()
@@ -526,4 +524,10 @@ def _is_loopback(host: str) -> bool:
 def _is_whole(batch: Batch) -> bool:
     """Only what comes from this machine may be without a checksum."""
     payload = batch.payload
-    return len(payload) > WHOLE.size and payload[0] == WHOLE_MARK and _is_loopback(batch.source[0])
+    is_marked = payload.startswith(WHOLE_MARK) and len(payload) > WHOLE.size
+    return is_marked and _is_loopback(batch.source[0])
+
+
+def _whole(batch: Batch, kind: str) -> Whole:
+    _, gso_size = WHOLE.unpack_from(batch.payload)
+    return Whole(0, kind, batch.payload[WHOLE.size :], gso_size, batch.source[1])

@@ -346,3 +346,19 @@ async def test_a_packet_on_an_idle_line_leaves_at_once_and_others_together(
             sock.send(POD_B, seq)
         assert cluster.a.driver.counters().sent == before + 1
         assert [(await sock.receive()).seq for _ in range(3)] == [0, 1, 2]
+
+
+async def test_small_segments_do_not_overtake_whole_ones() -> None:
+    near = Cluster(offload=True, siblings=True)
+    await near.start()
+    await near.b.pod.start_server(echo, None, 7)
+    reader, writer = await near.a.pod.open_connection(POD_B, 7)
+    for _ in range(8):
+        for size in (200_000, 1400, 10, 1400, 10, 1400, 1400):
+            writer.write(bytes(size))
+            near.a.driver.flush()
+        await reader.readexactly(205_620)
+    assert [row.tcp.retransmits for row in near.a.pod.sockets.sockets()] == [0]
+    writer.close()
+    await until(lambda: len(near.b.pod.sockets.sockets()) == 1)
+    await near.close()
