@@ -39,7 +39,7 @@ def address_of(pod: str) -> str:
 
 
 class Sink:
-    """A pod's sockets and ICMP that keep what they get."""
+    """A pod's sockets that keep what they get."""
 
     def __init__(self) -> None:
         self.got: list[bytes] = []
@@ -47,6 +47,12 @@ class Sink:
     def deliver(self, packet: Packet) -> Drop | None:
         self.got.append(packet.data)
         return None
+
+    def icmp_echo_reply(self, packet: Packet) -> None:
+        self.got.append(packet.data)
+
+    def icmp_error(self, packet: Packet) -> None:
+        """Nothing has arrived."""
 
 
 class World:
@@ -62,8 +68,7 @@ class World:
             self.net.ping(self.root, format_ip(pod.addrs()[1].ip))
         self.sinks: dict[str, Sink] = {}
         for name, pod in (*self.pods.items(), ("host", self.root)):
-            sink = self.sinks[name] = pod.delivery = Sink()
-            pod.icmp.receive = sink.deliver
+            self.sinks[name] = pod.delivery = Sink()
         self.plane = Dataplane(self.root)
         self.port = 10000
         base = [namespace_profile({"metadata": {"name": n, "labels": NAMESPACES[n]}})
@@ -112,7 +117,8 @@ class World:
         else:
             number, body = 1, icmpv4.echo_request(self.port, 1, b"x").emit()
         sender = self.root if src == "host" else self.pods[src]
-        sink = self.sinks[dst]
+        # The kernel takes a ping itself, and policies let its answer pass.
+        sink = self.sinks[src if number == 1 else dst]
         sink.got.clear()
         # Without the connections of earlier packets, policies decide on this one.
         for connection in list(self.root.netfilter.conntrack):
