@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 WORK_SLICE_S = 0.003
 # Pause between slices of a snapshot (about a millisecond each), for other requests.
 SNAPSHOT_PAUSE_S = 0.001
-# After a compaction a log is worth a snapshot if it has so many bytes, and this share of the last
-# one's.
+# After a compaction a snapshot is worth its time if it frees so many bytes, and this share of the
+# last one's.
 MIN_LOG_BYTES = 64 * 1024
 MIN_LOG_SHARE = 0.1
 
@@ -119,8 +119,9 @@ class Member:
         # When the expiry task will wake up.
         self._lease_due = float("inf")
         self._snapshot_wanted = asyncio.Event()
-        # The log index of this process's last snapshot.
+        # The log index of this process's last snapshot, and the store's size then.
         self._snapshot_index = self.engine.raft_index
+        self._snapshot_store_bytes = self.engine.store.size
         self.stopped = False
         # The v2 API, if it is enabled.
         self.v2: V2Keys | None = None
@@ -226,10 +227,11 @@ class Member:
     def give_room_back(self) -> None:
         """A compaction has ended: free the memory of the history, and the log that has it."""
         trim()
-        storage = self.storage
-        if storage is not None and storage.log_bytes > max(
-            MIN_LOG_BYTES, MIN_LOG_SHARE * storage.snapshot_size
-        ):
+        if (storage := self.storage) is None:
+            return
+        # The last snapshot may have some of the history, too.
+        freed = max(0, self._snapshot_store_bytes - self.engine.store.size)
+        if storage.log_bytes + freed > max(MIN_LOG_BYTES, MIN_LOG_SHARE * storage.snapshot_size):
             self._snapshot_wanted.set()
 
     def _after_append(self, storage: Storage) -> None:
@@ -359,6 +361,7 @@ class Member:
                 continue
             payloads = self.engine.snapshot(storage.sequence)
             self._snapshot_index = self.engine.raft_index
+            self._snapshot_store_bytes = self.engine.store.size
             try:
                 for _ in storage.write_snapshot(payloads):
                     await asyncio.sleep(SNAPSHOT_PAUSE_S)

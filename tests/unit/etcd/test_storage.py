@@ -416,3 +416,20 @@ async def test_a_compaction_gives_the_disk_back(tmp_path: Path) -> None:
                 await asyncio.sleep(0.01)
     async with disk_etcd(tmp_path) as server, EtcdClient([server.endpoint]) as client:
         assert (await client.get(b"key")).kvs[0].value == bytes([39]) * 100_000
+
+
+async def test_a_compaction_frees_the_history_in_the_last_snapshot(tmp_path: Path) -> None:
+    def snapshots() -> int:
+        with contextlib.suppress(FileNotFoundError):
+            return sum(path.stat().st_size for path in tmp_path.rglob("*.snap"))
+        return 1 << 30
+
+    async with disk_etcd(tmp_path) as server, EtcdClient([server.endpoint]) as client:
+        revisions = [(await client.put(b"key", bytes([n]) * 100_000)).revision for n in range(10)]
+        await client.compact(revisions[0])
+        async with asyncio.timeout(10):
+            while not 900_000 < snapshots() < 1_100_000:
+                await asyncio.sleep(0.01)
+            await client.compact(revisions[-1])
+            while snapshots() > 200_000:
+                await asyncio.sleep(0.01)
