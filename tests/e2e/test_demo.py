@@ -25,11 +25,20 @@ DEMO = (sys.executable, "-m", "podwire.emulator.cli.main", "demo", "--name")
     ("network", "line"),
     [
         ("calico", "policies default/knp.default.web-is"),
-        ("gossip", "It is mended, and they take the straight way again"),
-        ("weave", "Cut the link of node-0 and node-1: node-2 passes on"),
+        pytest.param(
+            "gossip",
+            "It is mended, and they take the straight way again",
+            marks=pytest.mark.thorough,
+        ),
+        pytest.param(
+            "weave",
+            "Cut the link of node-0 and node-1: node-2 passes on",
+            marks=pytest.mark.thorough,
+        ),
     ],
 )
 def test_every_step_of_the_demo_holds(network: str, line: str, home: Path) -> None:
+    """test_proxy.py plays it with flannel."""
     podwire = Podwire(home, f"de{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:
         pytest.skip("kubectl is not installed")
@@ -40,6 +49,7 @@ def test_every_step_of_the_demo_holds(network: str, line: str, home: Path) -> No
     assert podwire.name not in os.listdir(home)
 
 
+@pytest.mark.thorough
 def test_a_demo_that_is_killed_leaves_no_cluster(home: Path) -> None:
     podwire = Podwire(home, f"dk{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:

@@ -174,7 +174,7 @@ async def test_a_bookmark_never_overtakes_an_event(
     setup: Setup, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its time may be up in the same turn of the loop in which a change comes."""
-    monkeypatch.setattr(watching, "BOOKMARK_PERIOD_S", 0.0)
+    monkeypatch.setattr(watching, "next_tick", lambda now, period_s: now)
     lines, loop = Lines(), asyncio.get_running_loop()
     asked = WatchRequest({"allowWatchBookmarks": "true"}, seeded_rng(1, "bookmarks"))
     asked.timeout_s = 0.2

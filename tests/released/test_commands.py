@@ -28,6 +28,8 @@ SESSIONS = [
     pytest.param(
         (network, each / f"commands-{network}.txt"),
         id=f"{each.name}-{network}",
+        # Both networks have the same commands, and Calico more.
+        marks=() if network == "calico" else pytest.mark.thorough,
     )
     for network in FLAGS
     for each in sorted(HERE.glob("interface-*"))

@@ -20,7 +20,6 @@ from podwire.emulator.kubeclient.resource import (
     SERVICES,
 )
 from podwire.emulator.sim.world import World, simulate
-from tests.support.effort import in_a_whole_run
 
 if TYPE_CHECKING:
     import random
@@ -205,7 +204,7 @@ class Storm:
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "steps"),
-    [(1, 8), *in_a_whole_run((2, 100), (3, 100), (4, 100), (5, 100))],
+    [(1, 8), *(pytest.param(seed, 100, marks=pytest.mark.thorough) for seed in range(2, 6))],
 )
 def test_controllers_keep_their_promises_in_a_storm(seed: int, steps: int, tmp_path: Path) -> None:
     async def story(world: World) -> None:

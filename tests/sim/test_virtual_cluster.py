@@ -12,6 +12,7 @@ from aiohttp import web
 
 import podwire
 from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.kubeclient.resource import PODS
 from podwire.emulator.sim.loop import SimLoop
 from podwire.emulator.sim.world import World
 
@@ -161,7 +162,7 @@ async def test_settings_of_nodes_are_put_back(podwire_cluster: Cluster) -> None:
 
 
 def run_story(seed: int) -> tuple[float, list[str]]:
-    """When all pods of a deployment run, and everything that happened until then."""
+    """When all pods of a deployment run, everything that happened until then, and their names."""
 
     async def story() -> tuple[float, list[str]]:
         async with podwire.Cluster(nodes=2, dns=False, time="virtual") as cluster:
@@ -169,7 +170,9 @@ def run_story(seed: int) -> tuple[float, list[str]]:
             await cluster.wait("deployment/web")
             loop = asyncio.get_running_loop()
             assert isinstance(loop, SimLoop)
-            return loop.time(), list(World.of(loop).trace.lines)
+            now, lines = loop.time(), list(World.of(loop).trace.lines)
+            pods = (await cluster._api.client.list(PODS, "default")).items
+            return now, lines + [pod["metadata"]["name"] for pod in pods]
 
     return podwire.run(story, time="virtual", seed=seed)
 
@@ -178,8 +181,7 @@ def run_story(seed: int) -> tuple[float, list[str]]:
 def test_the_same_seed_gives_the_same_packets() -> None:
     first = run_story(1)
     assert run_story(1) == first
-    # Two seeds may place the few pods alike.
-    assert any(run_story(seed)[1] != first[1] for seed in range(2, 7))
+    assert run_story(2)[1] != first[1]
 
 
 async def test_other_loops_are_refused_with_the_way_to_do_it() -> None:

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from hypothesis import settings
-
-T = TypeVar("T")
 
 # Hypothesis' own number, that of the profile for a whole run.
 USUAL = 100
@@ -15,8 +11,3 @@ USUAL = 100
 def examples(number: int) -> int:
     """``number`` in a whole run, the same share of the profile's examples in a quick one."""
     return max(1, number * settings().max_examples // USUAL)
-
-
-def in_a_whole_run(*cases: T) -> tuple[T, ...]:
-    """More seeds for a test that has some already: ``make thorough`` plays them."""
-    return cases if settings().max_examples >= USUAL else ()

@@ -22,7 +22,6 @@ from podwire.emulator.netstack.netfilter.walk import compile_chain
 from podwire.emulator.netstack.packet import Packet
 from podwire.emulator.wire import ipv4
 from podwire.emulator.wire.tcp import SYN, Tcp
-from tests.support.effort import in_a_whole_run
 from tests.support.kubeproxy_node import View
 from tests.support.operations import executed_lines
 
@@ -167,7 +166,9 @@ def test_many_endpoints_that_come_and_go_get_equal_shares() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 1, *in_a_whole_run(2, 3)])
+@pytest.mark.parametrize(
+    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (2, 3))]
+)
 def test_endpoints_that_nobody_asked_for_have_the_same_rules_when_somebody_does(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
