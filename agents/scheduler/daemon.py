@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 # Concurrent bindings; the next pod is scheduled before the last binding is written.
 MAX_BINDING = 16
-# Pods that wait are bound in rounds of up to so many, node by node: a kubelet needs a third less
+# Pods that wait are bound in rounds of up to so many, node by node: a kubelet needs less
 # time for several pods at once, and the API server fewer requests of it.
 MAX_ROUND = 512
 # In the order of ``Storage``.
