@@ -21,9 +21,9 @@ from podwire.emulator.addr import Prefix, format_ip
 from podwire.emulator.netstack.devices.underlay import Underlay
 from podwire.emulator.netstack.ip.fib import Route, RouteType
 from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.runtime.kernel_driver import KernelDriver
 from podwire.emulator.runtime.relay import Relays
 from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.underlay import KernelDriver
 
 if TYPE_CHECKING:
     from collections.abc import Callable

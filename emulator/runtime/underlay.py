@@ -1,8 +1,8 @@
-"""The driver of one node's kernel: its clock, its timers, and the real sockets of its NIC.
+"""The real sockets of a node's NIC.
 
-``KernelDriver`` runs any kernel on an event loop; ``UnderlayDriver`` adds the underlay: VXLAN
-datagrams on the node's port 8472, everything else that crosses the emulated physical network as
-whole IPv4 packets to its carrier port.
+``UnderlayDriver`` runs a kernel (``kernel_driver.py``) and sends VXLAN datagrams to the nodes' port
+8472, everything else that crosses the emulated physical network as whole IPv4 packets to their
+carrier port.
 
 To a sibling, a node of the same program on the same machine, a TCP super-segment goes uncut and
 without its checksum: as one datagram behind ``WHOLE``, the same way as its flow's other packets.
@@ -21,6 +21,7 @@ from podwire.emulator.addr import format_ip
 from podwire.emulator.errors import UsageError
 from podwire.emulator.netstack.devices.underlay import Whole
 from podwire.emulator.runtime.held_ports import HeldPorts
+from podwire.emulator.runtime.kernel_driver import KernelDriver
 from podwire.emulator.runtime.sniffers import Sniffers
 from podwire.emulator.runtime.underlay_socket import UnderlaySocket
 
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, MutableSequence
 
     from podwire.emulator.runtime.guard import Guard, Senders
+    from podwire.emulator.runtime.kernel_driver import TimedKernel
     from podwire.emulator.runtime.underlay_socket import Address, Batch
 
 VXLAN_PORT: Final = 8472  # the Linux kernel's default, not IANA's 4789
@@ -89,16 +91,6 @@ class UnderlayDevice(Protocol):
     def peer_del(self, ip: int) -> None: ...
 
 
-class TimedKernel(Protocol):
-    """What a driver needs of a kernel."""
-
-    on_work: Callable[[], None]
-
-    def get_timer(self) -> float | None: ...
-
-    def handle_timer(self) -> None: ...
-
-
 class Peer(NamedTuple):
     """Another node: its emulated address, and the real addresses of its two ports."""
 
@@ -117,79 +109,6 @@ class UnderlayCounters(NamedTuple):
     unknown_peer_received: int  # from a host that is no peer
     last_error: str
     refused: int = 0  # from sockets of other users
-
-
-class KernelDriver:
-    """Runs a kernel's timers on an event loop, and passes on the packets it sends."""
-
-    def __init__(
-        self,
-        kernel: TimedKernel,
-        *,
-        loop: asyncio.AbstractEventLoop,
-        drain: Callable[[], None] | None = None,
-    ) -> None:
-        """``drain`` is called after each ``run``, to send the NIC's ``egress``."""
-        self._kernel = kernel
-        self._loop = loop
-        self._drain = drain
-        self._timer: asyncio.TimerHandle | None = None
-        self._timer_at = 0.0
-        self._scheduled = False
-        self._inside = False
-        self._running = False
-
-    def start(self) -> None:
-        """Start running the kernel."""
-        self._running = True
-        self._kernel.on_work = self.wake
-        self.wake()
-
-    def stop(self) -> None:
-        """Stop running the kernel: no timer fires any more."""
-        self._running = False
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
-
-    def wake(self) -> None:
-        """Have ``run`` called in this iteration of the loop, once however often this is called."""
-        if not self._scheduled and not self._inside and self._running:
-            self._scheduled = True
-            self._loop.call_soon(self.run)
-
-    def _fire(self) -> None:
-        self._timer = None
-        self.run()
-
-    def run(self) -> None:
-        """Do everything that is due now."""
-        self._scheduled = False
-        if not self._running:
-            return
-        kernel = self._kernel
-        self._inside = True  # what calls ``wake`` now is handled before this returns
-        try:
-            at = kernel.get_timer()
-            if at is not None and at <= self._loop.time():
-                kernel.handle_timer()
-            if self._drain is not None:
-                self._drain()
-            at = kernel.get_timer()
-        finally:
-            self._inside = False
-        if at is None:
-            return
-        if at <= self._loop.time():
-            self.wake()
-            return
-        # A timer that is armed too early only finds nothing to do; re-arming costs more.
-        if self._timer is not None:
-            if self._timer_at <= at:
-                return
-            self._timer.cancel()
-        self._timer_at = at
-        self._timer = self._loop.call_at(at, self._fire)
 
 
 class UnderlayDriver:

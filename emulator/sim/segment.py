@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.addr import format_ip
 from podwire.emulator.netstack.devices.underlay import Whole
-from podwire.emulator.runtime.underlay import KernelDriver
+from podwire.emulator.runtime.kernel_driver import KernelDriver
 
 if TYPE_CHECKING:
     from podwire.emulator.netstack.devices.underlay import Egress, Underlay

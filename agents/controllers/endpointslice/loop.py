@@ -24,6 +24,7 @@ from podwire.agents.controllers.shared.core.backends import (
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
+from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kubeclient.meta import key_of, labels_of, name_of, namespace_of
 from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
 
@@ -106,7 +107,8 @@ class EndpointSliceLoop:
                 plan = self._plan_changes(key, service, layout, len(current))
             try:
                 return await self._context.carry_out(plan)
-            except BaseException:
+            except (ApiError, ApiUnreachableError):
+                # Its changes were taken, and are not written: the next plan looks at all.
                 self._layouts.pop(key, None)
                 raise
 

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.controllers.endpointslice import core, loop
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Plan
+from podwire.emulator.kubeclient.errors import ApiUnreachableError
 from podwire.emulator.kubeclient.meta import key_of
 from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
 from tests.support.effort import examples
@@ -24,10 +25,6 @@ SERVICE = {
     "metadata": {"namespace": "default", "name": "web", "uid": "s"},
     "spec": {"selector": {"app": "web"}, "ports": [{"port": 80, "targetPort": "http"}]},
 }
-
-
-class ConflictError(Exception):
-    """The slice is not as the controller has seen it."""
 
 
 class World:
@@ -90,14 +87,14 @@ class World:
             elif old and action.body["metadata"].items() <= old["metadata"].items():
                 self.store(key, old | action.body | {"metadata": old["metadata"]})
             else:
-                raise ConflictError
+                raise ApiUnreachableError("the slice is not as it was seen", sent=True)
 
     def reconcile(self) -> None:
         self._is_queued = False
         try:
             with contextlib.suppress(StopIteration):
                 self._reconcile("default/web").send(None)
-        except ConflictError:
+        except ApiUnreachableError:
             self._is_queued = True
 
     def report(self) -> None:

@@ -16,8 +16,8 @@ from podwire.agents.node.name_server import MAX_WAITING, NameServer
 from podwire.emulator.dns.asking import look_up
 from podwire.emulator.dns.exchange import ask
 from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.runtime.kernel_driver import KernelDriver
 from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.underlay import KernelDriver
 from tests.support.outside_names import HERE, LONG, outside_names
 
 if TYPE_CHECKING:

@@ -19,10 +19,11 @@ from podwire.emulator.netstack.kernel import Kernel
 from podwire.emulator.netstack.records import NeighState
 from podwire.emulator.netstack.sock.tcp_state import State
 from podwire.emulator.runtime import underlay
+from podwire.emulator.runtime.kernel_driver import KernelDriver
 from podwire.emulator.runtime.sniffers import Sniffers
 from podwire.emulator.runtime.stack import StackNetwork
 from podwire.emulator.runtime.stack_http import StackConnector, StackSite
-from podwire.emulator.runtime.underlay import KernelDriver, UnderlayDriver
+from podwire.emulator.runtime.underlay import UnderlayDriver
 from tests.support.waiting import until
 
 POD_A, POD_B = "10.2.1.2", "10.2.2.2"
@@ -337,9 +338,9 @@ async def test_both_nodes_see_the_same_outer_packet(cluster: Cluster) -> None:
 async def test_a_packet_on_an_idle_line_leaves_at_once_and_others_together(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(underlay, "IDLE_S", 0.0)
     assert await cluster.a.pod.ping(POD_B)
     monkeypatch.setattr(underlay, "IDLE_S", 60.0)
-    await asyncio.sleep(0.002)  # the line's pause
     before = cluster.a.driver.counters().sent
     with cluster.a.pod.open_ping() as sock:
         for seq in range(3):

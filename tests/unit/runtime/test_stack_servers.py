@@ -7,9 +7,9 @@ import random
 from typing import TYPE_CHECKING
 
 from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.runtime.kernel_driver import KernelDriver
 from podwire.emulator.runtime.stack import StackNetwork
 from podwire.emulator.runtime.stack_servers import Server, ServerNetwork
-from podwire.emulator.runtime.underlay import KernelDriver
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,7 +12,8 @@ import pytest
 from podwire.emulator.addr import parse_ip
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime import underlay_socket
-from podwire.emulator.runtime.underlay import KernelDriver, UnderlayDriver
+from podwire.emulator.runtime.kernel_driver import KernelDriver
+from podwire.emulator.runtime.underlay import UnderlayDriver
 from podwire.emulator.runtime.underlay_socket import UnderlaySocket, probe_offload
 from tests.support.waiting import until
 
