@@ -11,10 +11,10 @@ import pytest
 
 from podwire.emulator.addr import parse_ip
 from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime import underlay_socket
+from podwire.emulator.runtime import underlay, underlay_socket
 from podwire.emulator.runtime.kernel_driver import KernelDriver
 from podwire.emulator.runtime.underlay import UnderlayDriver
-from podwire.emulator.runtime.underlay_socket import UnderlaySocket, probe_offload
+from podwire.emulator.runtime.underlay_socket import Batch, UnderlaySocket, probe_offload
 from tests.support.waiting import until
 
 NODE_A, NODE_B = parse_ip("172.17.4.201"), parse_ip("172.17.4.202")
@@ -239,3 +239,9 @@ async def test_a_kernels_timer_fires_and_is_armed_again() -> None:
     driver.wake()
     await until(lambda: kernel.fired == 2)
     driver.stop()
+
+
+@pytest.mark.parametrize(("host", "is_taken"), [(HOST_A, True), ("10.29.68.222", False)])
+def test_only_this_machine_sends_segments_without_a_checksum(host: str, is_taken: bool) -> None:
+    payload = underlay.WHOLE.pack(underlay.WHOLE_MARK, 1410) + bytes(3000)
+    assert underlay._is_whole(Batch(payload, (host, 32768), 0)) is is_taken
