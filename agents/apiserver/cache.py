@@ -409,6 +409,11 @@ class Cache:
             found = self._buckets[directory] = Bucket(self._complete_from)
         return found
 
+    def snapshot(self, directory: str) -> tuple[Entry, ...]:
+        """The entries of a directory as they are now; a thread may ask."""
+        found = self._buckets.get(directory)
+        return () if found is None else tuple(found.entries.values())
+
     def wrote(self, revision: int) -> None:
         """Note a write of this server at ``revision``, which later reads must see."""
         self._written = max(self._written, revision)

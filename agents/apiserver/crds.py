@@ -5,7 +5,8 @@ from __future__ import annotations
 import functools
 import re
 import zlib
-from typing import TYPE_CHECKING, Any, Final
+from operator import is_
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.definitions import common_fields, metadata_types, shapes
@@ -118,6 +119,7 @@ def _strategy(schema: Obj | None) -> Strategy:
         prepare_for_update=lambda new, old: prune(new, schema, old),
         validate=lambda obj: validate(obj, schema),
         has_schema=True,
+        is_programmable=True,
         types=functools.cache(lambda: schema_shapes(schema, shapes())),
         unknown_fields=lambda obj: tuple(unknown_fields(obj, schema)),
     )
@@ -219,8 +221,32 @@ def released(definition: Obj) -> Obj:
     return out
 
 
+class _Version(NamedTuple):
+    """A served version of a definition."""
+
+    resource: ResourceType
+    schema: Obj
+
+
+class _Document:
+    """The compressed OpenAPI v3 document of a group and version, made when it is first read."""
+
+    def __init__(self, versions: list[_Version]) -> None:
+        self._versions = versions
+
+    def is_of(self, versions: list[_Version]) -> bool:
+        return len(versions) == len(self._versions) and all(map(is_, versions, self._versions))
+
+    @functools.cached_property
+    def data(self) -> bytes:
+        return _document(self._versions)
+
+
 class Definitions:
-    """Keeps the registry in step with the stored definitions."""
+    """Keeps the registry in step with the stored definitions.
+
+    Of a change, only the schemas of the changed definition are looked at.
+    """
 
     def __init__(self, registry: Registry, roots: Mapping[str, StorageRoot] | None = None) -> None:
         self._registry = registry
@@ -228,42 +254,56 @@ class Definitions:
         # Asks the webhooks of definitions that have one.
         self.converter: Converter | None = None
         self._served: dict[tuple[str, str, str], ResourceType] = {}
-        self._documents: dict[tuple[str, str], bytes] = {}
+        self._known: dict[str, tuple[Obj, list[_Version]]] = {}
+        self._documents: dict[tuple[str, str], _Document] = {}
+
+    def _versions(self, definition: Obj) -> list[_Version]:
+        known = self._known.get(name_of(definition))
+        if known is not None and known[0] is definition:
+            return known[1]
+        by_name = {v.get("name"): v for v in items(definition, "spec", "versions")}
+        return [
+            _Version(resource, dig(by_name[resource.version], "schema", "openAPIV3Schema") or {})
+            for resource in resources_of(definition, self.roots, self.converter)
+        ]
 
     def sync(self, definitions: Iterable[Obj]) -> None:
-        """Serve exactly the resources of these definitions."""
+        """Serve exactly the resources of these definitions, which nobody changes in place."""
+        self._known = {name_of(each): (each, self._versions(each)) for each in definitions}
         wanted: dict[tuple[str, str, str], ResourceType] = {}
-        schemas: dict[tuple[str, str], list[tuple[ResourceType, Obj]]] = {}
-        for definition in definitions:
-            by_name = {v.get("name"): v for v in items(definition, "spec", "versions")}
-            for resource in resources_of(definition, self.roots, self.converter):
+        groups: dict[tuple[str, str], list[_Version]] = {}
+        for _, versions in self._known.values():
+            for version in versions:
+                resource = version.resource
                 key = (resource.group, resource.version, resource.plural)
                 if key not in self._served and self._registry.find(*key) is not None:
                     # Built-in kinds have precedence, as in the real server.
                     continue
                 wanted[key] = resource
-                schema = dig(by_name[resource.version], "schema", "openAPIV3Schema") or {}
-                schemas.setdefault((resource.group, resource.version), []).append(
-                    (resource, schema)
-                )
+                groups.setdefault(key[:2], []).append(version)
         for key, resource in self._served.items():
             if key not in wanted:
                 self._registry.remove(resource)
         for resource in wanted.values():
             self._registry.add(resource)
         self._served = wanted
-        self._documents = {key: _document(found) for key, found in schemas.items()}
+        old = self._documents
+        self._documents = {
+            key: old[key] if key in old and old[key].is_of(found) else _Document(found)
+            for key, found in groups.items()
+        }
 
     def document(self, group: str, version: str) -> bytes | None:
         """The compressed OpenAPI v3 document of a group and version made of definitions."""
-        return self._documents.get((group, version))
+        found = self._documents.get((group, version))
+        return None if found is None else found.data
 
     def documents(self) -> tuple[bytes, ...]:
         """The documents of all definitions."""
-        return tuple(self._documents.values())
+        return tuple(each.data for each in self._documents.values())
 
 
-def _document(resources: list[tuple[ResourceType, Obj]]) -> bytes:
+def _document(resources: list[_Version]) -> bytes:
     paths: Obj = {}
     schemas: Obj = dict(metadata_types())
     for resource, schema in resources:

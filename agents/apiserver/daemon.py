@@ -191,7 +191,9 @@ async def serve_at(
     calls = WebhookCalls(nodes)
     definitions.converter = Converter(calls, env.rng)
     authorize = None if gate is None else gate.may
-    objects.admission = AdmissionControl(cache, registry, calls, env.rng, env.log, authorize)
+    objects.admission = AdmissionControl(
+        cache, registry, calls, env.rng, env.log, objects.threads, authorize
+    )
     authenticator = Authenticator(config.tokens, accounts, is_judged=config.rbac)
     review = TOKEN_REVIEW.strategy._replace(review=authenticator.review)
     registry.add(TOKEN_REVIEW._replace(strategy=review))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from podwire.agents.apiserver import conversion, crds, installed_dns
 from podwire.agents.apiserver.admission.core.request import AdmissionRequest
@@ -49,6 +49,7 @@ if TYPE_CHECKING:
     from podwire.emulator.apimachinery.resources import ResourceType
 
     _Writing = Awaitable[Written]
+    _T = TypeVar("_T")
 
 
 class Look:
@@ -156,7 +157,7 @@ class Objects:
 
         is_changed = False
         try:
-            await self.threads.do(size, prepare)
+            await self._check(resource, size, prepare)
         except errors.StatusError as error:
             if control is None or error.code != 422:
                 raise
@@ -179,6 +180,12 @@ class Objects:
             await self._replace_dns(obj, namespace)
         async with self._limits.room(resource, namespace, obj):
             return await self._write_new(resource, obj, namespace, dry_run=dry_run, size=size)
+
+    async def _check(self, resource: ResourceType, size: int, work: Callable[[], _T]) -> _T:
+        """Return ``work()``, which runs the checks of a resource on so many bytes."""
+        if resource.strategy.is_programmable:
+            return await self.threads.apart(work)
+        return await self.threads.do(size, work)
 
     def _control(
         self, resource: ResourceType, namespace: str, asked: Asked | None
@@ -337,7 +344,7 @@ class Objects:
             entry = self._entry(resource, namespace, name)
             old = await conversion.seen(resource, entry.obj)
             both = size + len(entry.value)
-            write = functools.partial(self.threads.do, both)
+            write = functools.partial(self._check, resource, both)
             if (control := self._control(resource, namespace, asked)) and asked is not None:
                 part = asked.subresource or subresource
                 request = AdmissionRequest(

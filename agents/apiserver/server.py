@@ -193,12 +193,13 @@ class ApiServer:
     ) -> web.StreamResponse:
         from podwire.agents.apiserver import openapi
 
+        apart, custom = self._rest.objects.threads.apart, self._definitions
         if version == "v2" and not path:
             theirs = await self._aggregation.schemas()
-            return openapi.v2(request, self._definitions, theirs)
+            return await apart(lambda: openapi.v2(request, custom, theirs))
         if version == "v3":
             theirs = await self._aggregation.schemas()
-            return openapi.v3(request, self._registry, self._definitions, theirs, path)
+            return await apart(lambda: openapi.v3(request, self._registry, custom, theirs, path))
         raise no_such_path()
 
     @staticmethod

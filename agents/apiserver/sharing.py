@@ -1,7 +1,8 @@
 """Lets no request hold the event loop for long, while all others wait.
 
 Work on many objects is done in parts, between which others have their turn.  Work on one large
-object cannot be divided: a thread does it, and Python changes between threads every 5 ms.
+object cannot be divided, nor can users' schemas and expressions, whose cost no size tells: a thread
+does these, and Python changes between threads every 5 ms.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ if TYPE_CHECKING:
 # Objects and stored bytes of one part: 5 to 20 ms of selecting, converting and encoding.
 PART_OBJECTS: Final = 50
 PART_BYTES: Final = 256 * 1024
-# Bytes of JSON up to which an object is handled in the event loop: 20 ms if it is all small values.
-SMALL_BYTES: Final = 32 * 1024
+# Bytes of JSON up to which an object is handled in the event loop: 15 ms if it is all small values.
+SMALL_BYTES: Final = 16 * 1024
 # Large objects that are handled at the same time; more would only slow down the event loop.
 THREADS: Final = 2
 
@@ -48,7 +49,7 @@ async def select(entries: Sequence[Entry], matches: Callable[[Entry], bool]) -> 
 
 
 class Threads:
-    """Does work on large objects."""
+    """Does work that may take long."""
 
     def __init__(self, *, there_are: bool = True) -> None:
         """``there_are`` none in virtual time, where no request is late."""
@@ -56,8 +57,15 @@ class Threads:
         self._pool: ThreadPoolExecutor | None = None
 
     async def do(self, size: int, work: Callable[[], _T]) -> _T:
-        """Return ``work()``, which may change only what it was given; ``size`` is in bytes."""
-        if size <= SMALL_BYTES or not self._there_are:
+        """Return ``work()``, which takes as long as ``size``, in bytes, lets expect."""
+        return work() if size <= SMALL_BYTES else await self.apart(work)
+
+    async def apart(self, work: Callable[[], _T]) -> _T:
+        """Return ``work()``.
+
+        It may change only what it was given, and has to copy a shared table to go through it.
+        """
+        if not self._there_are:
             return work()
         if self._pool is None:
             self._pool = ThreadPoolExecutor(THREADS, thread_name_prefix="large")

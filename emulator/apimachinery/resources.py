@@ -149,6 +149,8 @@ class Strategy(NamedTuple):
     note_user: Callable[[Obj, Obj], None] | None = None
     # Whether a schema defines the kind: nulls may be values, and a status has to fulfil it, too.
     has_schema: bool = False
+    # Whether its checks compile or run what users wrote: schemas, patterns, expressions.
+    is_programmable: bool = False
     # Whether it has a part of free form, in which nulls are values as well.
     keeps_nulls: bool = False
     # The types of such a kind (schemashapes.py).
@@ -292,7 +294,7 @@ class Registry:
     def groups(self) -> dict[str, list[str]]:
         """Group → its versions, in discovery order; the core group is ""."""
         out: dict[str, list[str]] = {}
-        for group, version, _ in self._types:
+        for group, version, _ in tuple(self._types):
             versions = out.setdefault(group, [])
             if version not in versions:
                 versions.append(version)
@@ -300,4 +302,4 @@ class Registry:
 
     def resources(self, group: str, version: str) -> list[ResourceType]:
         """The resources of one group and version."""
-        return [r for (g, v, _), r in self._types.items() if (g, v) == (group, version)]
+        return [r for r in self.all() if r.group == group and r.version == version]

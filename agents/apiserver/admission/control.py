@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.cache import Cache
     from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.sharing import Threads
     from podwire.emulator.apimachinery.objects import Obj
     from podwire.emulator.apimachinery.resources import Registry, ResourceType
 
@@ -66,6 +67,7 @@ class AdmissionControl:
         caller: Caller,
         rng: random.Random,
         log: logging.Logger,
+        threads: Threads,
         authorize: Authorize | None = None,
     ) -> None:
         """Without ``authorize`` every user may do everything."""
@@ -74,12 +76,13 @@ class AdmissionControl:
         self._caller = caller
         self._rng = rng
         self._log = log
+        self._threads = threads
         self._authorize = authorize
         self._made: Webhooks | None = None
         self._bound: Policies | None = None
 
     def _stored(self, directory: str) -> list[Obj]:
-        return [entry.obj for entry in self._cache.bucket(directory).entries.values()]
+        return [entry.obj for entry in self._cache.snapshot(directory)]
 
     def _has(self, directory: str) -> bool:
         return bool(self._cache.bucket(directory).entries)
@@ -115,7 +118,7 @@ class AdmissionControl:
             # Few clusters have any.
             from podwire.agents.apiserver.admission.webhooks import Webhooks
 
-            self._made = Webhooks(self._caller, self, self._rng, self._log)
+            self._made = Webhooks(self._caller, self, self._rng, self._log, self._threads)
         return self._made
 
     @property
@@ -174,7 +177,7 @@ class AdmissionControl:
             meta = patched.setdefault("metadata", {})
             meta |= {key: obj["metadata"][key] for key in _IDENTITY if key in obj["metadata"]}
             patched |= {key: obj[key] for key in ("kind", "apiVersion")}
-            complete_create(request.resource, patched)
+            await self._threads.apart(partial(complete_create, request.resource, patched))
         return patched
 
     async def update(
@@ -219,7 +222,9 @@ class AdmissionControl:
         policies, hooks = Reinvocation(), Reinvocation()
         for _ in range(2):
             if has_policies:
-                request = self._policies.mutate(request, policies)
+                work = partial(self._policies.mutate, request, policies)
+                is_meant = self._policies.may_change(request)
+                request = await self._threads.apart(work) if is_meant else work()
             if has_hooks:
                 request = await self._webhooks.mutate(self._stored(MUTATING), request, hooks)
             if not (policies.wants_repeat or hooks.wants_repeat):
@@ -232,8 +237,8 @@ class AdmissionControl:
             return
         if request.operation in ("CREATE", "UPDATE") and request.obj is not None:
             self._secure(request)
-        if self._has(BINDINGS):
-            self._policies.validate(request)
+        if self._has(BINDINGS) and self._policies.may_refuse(request):
+            await self._threads.apart(partial(self._policies.validate, request))
         if self._has(VALIDATING):
             await self._webhooks.validate(self._stored(VALIDATING), request)
 

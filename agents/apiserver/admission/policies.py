@@ -135,6 +135,10 @@ class Policies:
 
     # Policies that judge
 
+    def may_refuse(self, request: AdmissionRequest) -> bool:
+        """Whether a policy judges the request; no expression is run to tell."""
+        return any(self._bound(_VALIDATING, request))
+
     def validate(self, request: AdmissionRequest) -> None:
         """StatusError if a policy refuses the request."""
         denied: list[StatusError] = []
@@ -163,6 +167,10 @@ class Policies:
             raise denied[0]
 
     # Policies that change objects
+
+    def may_change(self, request: AdmissionRequest) -> bool:
+        """Whether a policy may change the request's object; no expression is run to tell."""
+        return any(self._bound(_MUTATING, request))
 
     def mutate(self, request: AdmissionRequest, round_: Reinvocation) -> AdmissionRequest:
         """The request with its object as policies want it; StatusError if one fails."""

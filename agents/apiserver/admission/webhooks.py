@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
+    from podwire.agents.apiserver.sharing import Threads
     from podwire.emulator.apimachinery.objects import Obj
 
 
@@ -44,14 +45,20 @@ class Webhooks:
     """Those of all configurations."""
 
     def __init__(
-        self, caller: Caller, surroundings: Surroundings, rng: random.Random, log: logging.Logger
+        self,
+        caller: Caller,
+        surroundings: Surroundings,
+        rng: random.Random,
+        log: logging.Logger,
+        threads: Threads,
     ) -> None:
         self._caller = caller
         self._around = surroundings
         self._rng = rng
         self._log = log
+        self._threads = threads
 
-    def _concerned(self, hook: Obj, request: AdmissionRequest) -> _Call | None:
+    async def _concerned(self, hook: Obj, request: AdmissionRequest) -> _Call | None:
         """Whether to ask a webhook; StatusError if that cannot be told."""
         versions = self._around.versions(request)
         policy = str(hook.get("matchPolicy") or "")
@@ -64,8 +71,9 @@ class Webhooks:
                 conditions_fit,
             )
 
+            names = self._around.names(request, version, "")
             try:
-                if not conditions_fit(conditions, self._around.names(request, version, "")):
+                if not await self._threads.apart(lambda: conditions_fit(conditions, names)):
                     return None
             except ConditionError as error:
                 if hook.get("failurePolicy") == "Ignore":
@@ -120,7 +128,7 @@ class Webhooks:
     async def _mutate_one(
         self, hook: Obj, request: AdmissionRequest
     ) -> tuple[AdmissionRequest, bool]:
-        call = self._concerned(hook, request)
+        call = await self._concerned(hook, request)
         answer = None if call is None else await self._ask(call, request, mutates=True)
         if call is None or answer is None or not answer.patch:
             return request, False
@@ -141,7 +149,7 @@ class Webhooks:
 
     async def validate(self, configurations: Iterable[Obj], request: AdmissionRequest) -> None:
         """Ask all validating webhooks at once; StatusError if one refuses."""
-        calls = [self._concerned(hook, request) for _, hook in _hooks(configurations)]
+        calls = [await self._concerned(hook, request) for _, hook in _hooks(configurations)]
         asked = [self._ask(call, request, mutates=False) for call in calls if call is not None]
         answers: list[Any] = await asyncio.gather(*asked, return_exceptions=True)
         for answer in answers:

@@ -1,4 +1,4 @@
-"""The largest bodies hold the event loop for a moment only, whatever they consist of."""
+"""Requests hold the event loop for a moment only, however large or costly they are."""
 
 from __future__ import annotations
 
@@ -23,11 +23,13 @@ from podwire.emulator.apimachinery.strict import MAX_VALUES
 from tests.support.api_servers import TOKEN, api_server
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
     from pathlib import Path
 
-# Processor time for which one request may hold all others up: on a slow machine, a costly pattern
-# takes 55 ms.
-MAX_STRETCH_S = 0.1
+    from podwire.emulator.apimachinery.objects import Obj
+
+# Processor time for which one request may hold all others up.
+MAX_STRETCH_S = 0.05
 TRIES = 3
 ROOM = MAX_BODY_BYTES - 100
 
@@ -63,74 +65,147 @@ async def longest_stretch(stop: asyncio.Event) -> float:
     return longest
 
 
-# Custom resources: many values, and an expression that can match in very many ways.
+# Each pair of 300 numbers.
+COSTLY = "NUMBERS.all(a, NUMBERS.all(b, a + b > 0))"
+FEW = many(b"1", 300)
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 WIDGETS = "/apis/example.com/v1/namespaces/default/widgets"
-DEFINITION = {
-    "metadata": {"name": "widgets.example.com"},
-    "spec": {
-        "group": "example.com",
-        "scope": "Namespaced",
-        "names": {"plural": "widgets", "kind": "Widget"},
-        "versions": [
-            {
-                "name": "v1",
-                "served": True,
-                "storage": True,
-                "schema": {
-                    "openAPIV3Schema": {
-                        "type": "object",
-                        "properties": {
-                            "numbers": {"type": "array", "items": {"type": "integer"}},
-                            "text": {"type": "string", "pattern": "[ab]*a[ab]{900}c"},
-                        },
-                    }
-                },
-            }
-        ],
-    },
+
+
+def definition(name: str, properties: Obj) -> Obj:
+    schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
+    return {
+        "metadata": {"name": f"{name}s.example.com"},
+        "spec": {
+            "group": "example.com",
+            "scope": "Namespaced",
+            "names": {"plural": f"{name}s", "kind": name.title()},
+            "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
+        },
+    }
+
+
+NUMBERS = {"type": "array", "items": {"type": "integer"}}
+WIDGET = {
+    "numbers": NUMBERS,
+    # Can match in very many ways.
+    "text": {"type": "string", "pattern": "[ab]*a[ab]{900}c"},
+    "pairs": NUMBERS
+    | {"maxItems": 300, "x-kubernetes-validations": [{"rule": COSTLY.replace("NUMBERS", "self")}]},
 }
 WIDGET_BODIES = {
-    "numbers of a custom resource": (many(b"1", 15_000).replace(b"other", b"numbers"), 201),
-    "a costly expression": (config_map(b'"text":"%b"' % (b"ab" * 15_000)), 422),
+    "numbers of a custom resource": (many(b"1", 8_000).replace(b"other", b"numbers"), 201),
+    "a costly pattern": (config_map(b'"text":"%b"' % (b"ab" * 5_000)), 422),
+    "a costly rule": (FEW.replace(b"other", b"pairs"), 201),
 }
+
+
+class Client:
+    """Sends requests, and notes for how long each has held the loop."""
+
+    def __init__(self, session: aiohttp.ClientSession) -> None:
+        self._session = session
+        self.stretches: dict[str, float] = {}
+
+    async def send(self, path: str, body: bytes | None, code: int, media: str = JSON) -> float:
+        stop = asyncio.Event()
+        watchdog = asyncio.create_task(longest_stretch(stop), name="watchdog")
+        async with self._session.request(
+            "GET" if body is None else "POST",
+            path,
+            data=None if body is None else io.BytesIO(body),
+            headers={"Content-Type": media},
+        ) as answer:
+            assert answer.status == code, f"{path}: {(await answer.text())[:200]}"
+        stop.set()
+        return await watchdog
+
+    async def make(self, path: str, obj: Obj) -> float:
+        return await self.send(path, json.dumps(obj).encode(), 201)
+
+    async def time(self, name: str, path: str, body: bytes, code: int, media: str = JSON) -> None:
+        """Caches that others fill make the same work longer, so the shortest of some counts."""
+        for _ in range(TRIES):
+            self.stretches[name] = await self.send(path, body, code, media)
+            if self.stretches[name] < MAX_STRETCH_S:
+                return
+
+
+@pytest.fixture
+async def client(tmp_path: Path) -> AsyncIterator[Client]:
+    async with api_server(tmp_path) as world:
+        connector = aiohttp.TCPConnector(ssl=ssl.create_default_context(cafile=world.pki.ca))
+        async with aiohttp.ClientSession(
+            world.url,
+            connector=connector,
+            headers={"Authorization": f"Bearer {TOKEN}"},
+        ) as session:
+            # The collector would look through all that other tests have left.
+            gc.collect()
+            gc.freeze()
+            try:
+                yield Client(session)
+            finally:
+                gc.unfreeze()
 
 
 @pytest.mark.slow
-async def test_no_body_holds_the_loop(tmp_path: Path) -> None:
-    # The collector would look through all that other tests have left.
-    gc.collect()
-    gc.freeze()
-    found: dict[str, float] = {}
-    try:
-        async with api_server(tmp_path) as world, aiohttp.ClientSession() as session:
-            context = ssl.create_default_context(cafile=world.pki.ca)
-            headers = {"Authorization": f"Bearer {TOKEN}"}
-            definitions = f"{world.url}/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-            async with session.post(
-                definitions, json=DEFINITION, headers=headers, ssl=context
-            ) as answer:
-                assert answer.status == 201, await answer.text()
-            config_maps = "/api/v1/namespaces/default/configmaps"
-            bodies = {name: (config_maps, *each) for name, each in BODIES.items()}
-            bodies |= {name: (WIDGETS, JSON, *each) for name, each in WIDGET_BODIES.items()}
-            # Caches that others fill make the same work longer, so the shortest of some counts.
-            for name, (path, media, body, code) in [*bodies.items()] * TRIES:
-                if found.get(name, MAX_STRETCH_S) < MAX_STRETCH_S:
-                    continue
-                stop = asyncio.Event()
-                watchdog = asyncio.create_task(longest_stretch(stop), name="watchdog")
-                async with session.post(
-                    world.url + path,
-                    data=io.BytesIO(body),
-                    headers={**headers, "Content-Type": media},
-                    ssl=context,
-                ) as answer:
-                    assert answer.status == code, f"{name}: {(await answer.text())[:200]}"
-                stop.set()
-                found[name] = await watchdog
-    finally:
-        gc.unfreeze()
-    assert max(found.values()) < MAX_STRETCH_S, found
+async def test_no_body_holds_the_loop(client: Client) -> None:
+    await client.make(DEFINITIONS, definition("widget", WIDGET))
+    for name, (media, body, code) in BODIES.items():
+        await client.time(name, CONFIG_MAPS, body, code, media)
+    for name, (body, code) in WIDGET_BODIES.items():
+        await client.time(name, WIDGETS, body, code)
+    assert max(client.stretches.values()) < MAX_STRETCH_S, client.stretches
+
+
+@pytest.mark.slow
+async def test_no_expression_of_admission_holds_the_loop(client: Client) -> None:
+    costly = COSTLY.replace("NUMBERS", str([1] * 300))
+
+    def rules(plural: str) -> list[Obj]:
+        about = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"]}
+        return [about | {"resources": [plural]}]
+
+    named = {"metadata": {"name": "costly"}}
+    spec = {
+        "matchConstraints": {"resourceRules": rules("configmaps")},
+        "validations": [{"expression": f"!{costly}"}],
+    }
+    await client.make(f"{ADMISSION}/validatingadmissionpolicies", named | {"spec": spec})
+    spec = {"policyName": "costly", "validationActions": ["Deny"]}
+    await client.make(f"{ADMISSION}/validatingadmissionpolicybindings", named | {"spec": spec})
+    hook = {
+        "name": "never.example.com",
+        "rules": rules("secrets"),
+        "matchConditions": [{"name": "never", "expression": f"!{costly}"}],
+        "clientConfig": {"service": {"namespace": "default", "name": "none"}},
+        "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
+    }
+    await client.make(f"{ADMISSION}/validatingwebhookconfigurations", named | {"webhooks": [hook]})
+    empty = config_map(b'"data":{}')
+    await client.time("a policy", CONFIG_MAPS, empty, 422)
+    await client.time("a webhook's condition", "/api/v1/namespaces/default/secrets", empty, 201)
+    assert max(client.stretches.values()) < MAX_STRETCH_S, client.stretches
+
+
+@pytest.mark.slow
+async def test_large_definitions_do_not_make_others_or_their_documents_hold_the_loop(
+    client: Client,
+) -> None:
+    fields = {f"f{i}": {"type": "string", "description": f"Field {i}."} for i in range(2000)}
+    for i in range(8):
+        await client.make(DEFINITIONS, definition(f"large{i}x", fields))
+    for i in range(TRIES):
+        # Each new definition outdates the documents.
+        found = [await client.make(DEFINITIONS, definition(f"small{i}x", {}))]
+        found += [await client.send(f"/openapi/{version}", None, 200) for version in ("v3", "v2")]
+        if max(found) < MAX_STRETCH_S:
+            break
+    assert max(found) < MAX_STRETCH_S, found
 
 
 @pytest.mark.slow

@@ -68,7 +68,7 @@ class NodePods:
         """Whether a pod of a node needs an object."""
         return any(
             place == namespace and (resource, name) in needs
-            for (place, _), needs in self._needs.get(node, {}).items()
+            for (place, _), needs in self._needs.get(node, {}).copy().items()
         )
 
 

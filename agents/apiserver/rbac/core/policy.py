@@ -165,12 +165,13 @@ class Policy:
 
     def _bindings_of(self, user: UserInfo, namespace: str) -> Iterator[Binding]:
         """Those for the cluster first, each once or, for several of his groups, more often."""
+        subjects = ((False, user.name), *((True, group) for group in user.groups))
         for place in ("", namespace) if namespace else ("",):
-            for name in self._bound.get((place, False, user.name), ()):
-                yield self._bindings[place, name]
-            for group in user.groups:
-                for name in self._bound.get((place, True, group), ()):
-                    yield self._bindings[place, name]
+            for is_group, subject in subjects:
+                # Expressions ask from a thread, while bindings come and go.
+                for name in tuple(self._bound.get((place, is_group, subject), ())):
+                    if binding := self._bindings.get((place, name)):
+                        yield binding
 
 
 def _reference(namespace: str, name: str) -> RoleRef:

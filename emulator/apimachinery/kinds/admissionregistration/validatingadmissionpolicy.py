@@ -90,6 +90,7 @@ KIND: Final = ResourceType(
     strategy=Strategy(
         set_defaults=set_policy_defaults,
         validate=_validate,
+        is_programmable=True,
         has_generation=True,
         status_metadata=(),
         allow_unconditional_update=False,

@@ -179,6 +179,7 @@ def configuration(kind: str, *, mutates: bool) -> ResourceType:
         strategy=Strategy(
             set_defaults=partial(_set_defaults, mutates=mutates),
             validate=_validate,
+            is_programmable=True,
             has_generation=True,
             allow_unconditional_update=False,
         ),

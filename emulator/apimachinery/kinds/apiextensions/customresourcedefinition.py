@@ -96,6 +96,7 @@ KIND: Final = ResourceType(
         validate=_validate,
         validate_create=check_approval,
         validate_update=check_change,
+        is_programmable=True,
         has_generation=True,
         status_metadata=(),
         allow_unconditional_update=False,
