@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import re
 import zlib
@@ -15,6 +16,7 @@ from podwire.emulator.apimachinery.objects import copy_json, dig, dump_json, ite
 from podwire.emulator.apimachinery.resources import SCALE, STATUS, Registry, ResourceType, Strategy
 from podwire.emulator.apimachinery.schemarules import has_rules, with_rules
 from podwire.emulator.apimachinery.schemashapes import schema_shapes
+from podwire.emulator.apimachinery.status import StatusError
 from podwire.emulator.apimachinery.structural import fill_in, prune, unknown_fields, validate
 from podwire.emulator.apimachinery.times import age, rfc3339
 
@@ -186,7 +188,9 @@ def _with_defaults(
     def seen(obj: Obj) -> Obj:
         out: Obj = copy_json(obj if read is None else read(obj))
         out["apiVersion"] = group_version
-        fill_in(out, schema)
+        # An object for which newer defaults have no room can still be read, and made smaller.
+        with contextlib.suppress(StatusError):
+            fill_in(out, schema)
         return out
 
     return seen

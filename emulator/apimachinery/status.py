@@ -171,9 +171,10 @@ def unsupported_media_type(got: str, accepted: Sequence[str]) -> StatusError:
     return StatusError(415, "UnsupportedMediaType", text)
 
 
-def too_large(limit: int) -> StatusError:
+def too_large(limit: int, what: str = "") -> StatusError:
     """413 of a body."""
-    return StatusError(413, "RequestEntityTooLarge", f"Request entity too large: limit is {limit}")
+    text = f"Request entity too large: limit is {limit}{what}"
+    return StatusError(413, "RequestEntityTooLarge", text)
 
 
 def expired(message: str) -> StatusError:

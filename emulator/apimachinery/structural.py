@@ -12,6 +12,7 @@ from podwire.emulator.apimachinery import fielderrors as fe
 from podwire.emulator.apimachinery.objects import copy_json, dump_json, items
 from podwire.emulator.apimachinery.regexp import Effort, RegexpError, TooCostlyError, search
 from podwire.emulator.apimachinery.schemaformats import FORMATS
+from podwire.emulator.apimachinery.status import too_large
 
 if TYPE_CHECKING:
     from podwire.emulator.apimachinery.fielderrors import FieldError
@@ -23,6 +24,8 @@ _PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
 _EMBEDDED: Final = "x-kubernetes-embedded-resource"
 # Steps of all patterns of a schema for one object: up to 30 ms on a slow machine.
 MAX_PATTERN_STEPS: Final = 20_000
+# JSON that defaults may add to an object, where each item of a list gets them: a request's limit.
+MAX_DEFAULT_BYTES: Final = 3 * 1024 * 1024
 # What every object has, whatever its schema says; the metadata has a type of its own.
 _ENVELOPE: Final = ("apiVersion", "kind", "metadata")
 # The values of a schema with no other fields than these need no other check than of their type.
@@ -77,14 +80,22 @@ def prune(obj: Obj, schema: Obj, old: Obj | None = None) -> None:
 
 
 def fill_in(value: Any, schema: Obj) -> None:
-    """Set the schema's defaults in place, from the top down; a null that may not be is absent."""
+    """Set the schema's defaults in place, from the top down; a null that may not be is absent.
+
+    StatusError 413 if they would add more than MAX_DEFAULT_BYTES.
+    """
+    _fill_in(value, schema, MAX_DEFAULT_BYTES)
+
+
+def _fill_in(value: Any, schema: Obj, room: int) -> int:
+    """Returns the room that is left."""
     if isinstance(value, list):
         each = schema.get("items") or {}
         for item in value:
             if isinstance(item, dict | list):
-                fill_in(item, each)
+                room = _fill_in(item, each, room)
     if not isinstance(value, dict):
-        return
+        return room
     properties = schema.get("properties") or {}
     others = schema.get("additionalProperties")
     for key, known in properties.items():
@@ -92,11 +103,15 @@ def fill_in(value: Any, schema: Obj) -> None:
             continue
         value.pop(key, None)
         if "default" in known:
+            room -= len(dump_json({key: known["default"]}))
+            if room < 0:
+                raise too_large(MAX_DEFAULT_BYTES, f" for defaults, such as that of {key}")
             value[key] = copy_json(known["default"])
     for key, item in value.items():
         known = properties.get(key, others)
         if isinstance(known, dict):
-            fill_in(item, known)
+            room = _fill_in(item, known, room)
+    return room
 
 
 def validate(value: Any, schema: Obj, path: str = "") -> list[FieldError]:

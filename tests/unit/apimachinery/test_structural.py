@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from podwire.emulator.apimachinery.schemaformats import FORMATS
+from podwire.emulator.apimachinery.status import StatusError
 from podwire.emulator.apimachinery.structural import fill_in, prune, unknown_fields, validate
 
 SPEC: dict[str, Any] = {"type": "object", "properties": {"a": {"type": "string"}}}
@@ -84,3 +85,13 @@ def test_the_patterns_of_a_large_object_are_no_great_effort() -> None:
 def test_formats(name: str, right: str, wrong: str) -> None:
     assert FORMATS[name](right)
     assert not FORMATS[name](wrong)
+
+
+def test_defaults_of_many_items_do_not_multiply_without_end() -> None:
+    item = {"type": "object", "properties": {"text": {"type": "string", "default": "x" * 10_000}}}
+    schema = {"type": "array", "items": item}
+    few: list[dict[str, str]] = [{} for _ in range(100)]
+    fill_in(few, schema)
+    assert len(few[-1]["text"]) == 10_000
+    with pytest.raises(StatusError, match="limit is 3145728 for defaults, such as that of text"):
+        fill_in([{} for _ in range(50_000)], schema)
