@@ -28,13 +28,13 @@ demo: setup
 test: setup
 	@$(BESIDE) suite lint types contracts
 
-# Every test there is: before a release, and after changes far below.
+# The same with four times the random examples: before a release, and after changes far below.
 thorough: setup
 	@$(BESIDE) suite lint types contracts TESTS=
 
 # Tests wait for clusters now and then, so the checks run beside them; every one that fails is shown.
 BESIDE = $(MAKE) --no-print-directory --keep-going --jobs 2
-TESTS := -m "not thorough" --hypothesis-profile brief
+TESTS := --hypothesis-profile brief
 
 # Two processes more than processors, for the same reason; the files with clusters come first.  What
 # fails in this crowd has to pass alone.

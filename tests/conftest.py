@@ -82,6 +82,8 @@ def pytest_collection() -> Iterator[None]:
         return (yield)
     finally:
         gc.freeze()
+        # With Python's 700, the collector takes a tenth of a simulation's time.
+        gc.set_threshold(20_000)
         gc.enable()
 
 

@@ -122,7 +122,6 @@ async def served(cluster: Cluster, kubectl: Kubectl, folder: Path) -> AsyncItera
         yield wardle
 
 
-@pytest.mark.thorough
 async def test_an_extension_server_is_a_part_of_the_cluster(tmp_path: Path) -> None:
     async with Cluster(nodes=2, rbac=True) as cluster:
         kubectl = Kubectl(cluster)

@@ -56,7 +56,6 @@ def is_alive(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
-@pytest.mark.thorough
 def test_a_cluster_in_a_terminal_says_that_its_directory_was_removed(podwire: Podwire) -> None:
     with subprocess.Popen(
         [*UP, podwire.name],
@@ -93,7 +92,7 @@ def test_a_cluster_ends_after_its_time(podwire: Podwire) -> None:
     assert os.listdir(podwire.home) == []
 
 
-@pytest.mark.parametrize("way", ["--detach", pytest.param("--ttl=1h", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("way", ["--detach", "--ttl=1h"])
 def test_a_cluster_ends_with_the_process_that_started_it(podwire: Podwire, way: str) -> None:
     script = 'import subprocess, sys; subprocess.run(sys.argv[1:]); print("up"); input()'
     with subprocess.Popen(

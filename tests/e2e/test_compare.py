@@ -21,7 +21,6 @@ PACE = Pace(change_s=30, death_s=0.5, break_s=1, idle_s=1, look_s=0.05, settle_s
 
 
 @pytest.mark.e2e
-@pytest.mark.thorough
 def test_the_story_runs_on_processes_and_leaves_none(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -103,7 +103,6 @@ def services(home: Path) -> Iterator[Services]:
         made.close()
 
 
-@pytest.mark.thorough
 def test_nodes_are_called_and_addressed_like_their_machines(services: Services) -> None:
     def read() -> dict[str, str] | None:
         nodes = json.loads(services.run("kubectl", "get", "nodes", "-o", "json"))["items"]

@@ -79,7 +79,6 @@ async def open_view(page: Page, view: str) -> None:
     await page.evaluate(f"location.hash = {json.dumps(view)}")
 
 
-@pytest.mark.thorough
 async def test_workloads_are_created_scaled_and_deleted(
     page: Page, cluster: Podwire, tmp_path: Path
 ) -> None:
@@ -425,7 +424,6 @@ async def test_no_node_covers_another_on_the_map(page: Page) -> None:
 # -- last, as it changes the page for good --------------------------------------------------------
 
 
-@pytest.mark.thorough
 async def test_views_are_live_where_no_websocket_passes(
     page: Page, address: str, cluster: Podwire
 ) -> None:

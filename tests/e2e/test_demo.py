@@ -25,16 +25,8 @@ DEMO = (sys.executable, "-m", "podwire.emulator.cli.main", "demo", "--name")
     ("network", "line"),
     [
         ("calico", "policies default/knp.default.web-is"),
-        pytest.param(
-            "gossip",
-            "It is mended, and they take the straight way again",
-            marks=pytest.mark.thorough,
-        ),
-        pytest.param(
-            "weave",
-            "Cut the link of node-0 and node-1: node-2 passes on",
-            marks=pytest.mark.thorough,
-        ),
+        ("gossip", "It is mended, and they take the straight way again"),
+        ("weave", "Cut the link of node-0 and node-1: node-2 passes on"),
     ],
 )
 def test_every_step_of_the_demo_holds(network: str, line: str, home: Path) -> None:
@@ -49,7 +41,6 @@ def test_every_step_of_the_demo_holds(network: str, line: str, home: Path) -> No
     assert podwire.name not in os.listdir(home)
 
 
-@pytest.mark.thorough
 def test_a_demo_that_is_killed_leaves_no_cluster(home: Path) -> None:
     podwire = Podwire(home, f"dk{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:

@@ -123,7 +123,6 @@ def until_empty(find: Callable[[dict[str, str]], dict[str, str]], first: dict[st
         time.sleep(0.2)
 
 
-@pytest.mark.thorough
 def test_examples_run_and_serve(home: Path) -> None:
     assert CHECKS.keys() == {path.stem for path in MANIFESTS.glob("*.yaml")}
     podwire = Podwire(home, "examples")

@@ -9,7 +9,6 @@ import os
 import random
 import signal
 import socket
-import ssl
 import subprocess
 import threading
 import urllib.parse
@@ -20,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.wire.vxlan import header
+from tests.support.certificates import trusting
 from tests.support.harness import Podwire, wait_for
 
 if TYPE_CHECKING:
@@ -338,14 +338,11 @@ def test_garbage_on_every_socket_ends_that_connection_only(cluster: Podwire, por
 
 
 def send_tcp(address: tuple[str, int], data: bytes, *, tls: bool) -> None:
-    context = ssl.create_default_context()
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
     # It must be there and shake hands; only what the garbage does to the connection is its own.
     with contextlib.ExitStack() as stack:
         connection = stack.enter_context(socket.create_connection(address, timeout=5))
         if tls:
-            connection = stack.enter_context(context.wrap_socket(connection))
+            connection = stack.enter_context(trusting().wrap_socket(connection))
         with contextlib.suppress(OSError):
             connection.sendall(data)
 

@@ -54,7 +54,6 @@ def test_the_foreground_and_logs_show_what_all_roles_tell(home: Path) -> None:
     assert up.returncode == 0
 
 
-@pytest.mark.thorough
 def test_nohup_keeps_a_cluster_when_its_terminal_closes(home: Path) -> None:
     podwire = Podwire(home, f"h{os.getpid()}")
     shell = ["sh", "-c", 'ulimit -Sn 512 && exec nohup "$@"', "sh"]

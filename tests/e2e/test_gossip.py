@@ -91,7 +91,6 @@ def test_nodes_keep_their_routes_without_etcd_and_tell_who_failed(podwire: Podwi
     wait_for("it is reached", lambda: " 0% packet loss" in podwire.kubectl(*ping, check=False).out)
 
 
-@pytest.mark.thorough
 @pytest.mark.timeout(300)
 def test_a_node_that_is_cut_off_from_etcd_alone_stays_reachable(podwire: Podwire) -> None:
     """For longer than what nodes write to etcd about themselves lives."""
@@ -174,7 +173,6 @@ def test_another_key_or_a_taken_name_does_not_get_in(podwire: Podwire) -> None:
     assert f"{outside(status, 6)} also calls itself node-1" in podwire.podwire("status").out
 
 
-@pytest.mark.thorough
 def test_a_node_that_joins_gets_the_real_address_of_one_that_was_removed(podwire: Podwire) -> None:
     before = podwire.status()["nodes"]
     podwire.podwire("nodes", "remove", "node-1", "--force")

@@ -58,7 +58,7 @@ def objects() -> list[dict[str, object]]:
 @pytest.fixture(
     scope="module",
     # That an ordinary user can join is also seen beside real images.
-    params=[None, *(pytest.param(user, marks=pytest.mark.thorough) for user in users()[1:])],
+    params=[None, *users()[1:]],
     ids=lambda user: "own" if user is None else "nobody",
 )
 def cluster(request: pytest.FixtureRequest, home: Path) -> Iterator[UserPodwire]:

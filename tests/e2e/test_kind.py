@@ -79,7 +79,6 @@ def podwire(home: Path) -> UserPodwire:
     return found
 
 
-@pytest.mark.thorough
 def test_a_job_for_kind_runs(podwire: UserPodwire) -> None:
     name, port, folder = podwire.name, 18473, podwire.home
     file = folder / "kind.yaml"

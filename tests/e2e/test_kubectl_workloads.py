@@ -376,7 +376,6 @@ def test_a_cronjob_makes_jobs(cluster: Podwire) -> None:
     assert "end of range (32) above maximum (31): 32" in refused.err
 
 
-@pytest.mark.thorough
 def test_an_autoscaler_follows_the_load(cluster: Podwire) -> None:
     """The walkthrough of Kubernetes' documentation, with a lower goal for busy machines."""
     container = {

@@ -105,7 +105,6 @@ def without_times(text: str) -> str:
     return re.sub(r"\b\d+(s|m\d+s|m)( +|$)", "AGE ", text, flags=re.MULTILINE)
 
 
-@pytest.mark.thorough
 def test_kubectl_on_nodes_prints_what_stock_kubectl_does(cluster: Podwire) -> None:
     def kubectl(*words: str) -> str:
         return cluster.node("node-0", "kubectl", *words).out

@@ -56,7 +56,6 @@ def pods_by_node(podwire: Podwire) -> dict[str, tuple[str, str]]:
     }
 
 
-@pytest.mark.thorough
 def test_the_example_s_pods_ping_each_other_and_a_trace_says_why(
     home: Path, tmp_path: Path
 ) -> None:
@@ -73,7 +72,6 @@ def test_the_example_s_pods_ping_each_other_and_a_trace_says_why(
         assert "StaticRoutesAreUp" in [condition["reason"] for condition in conditions]
 
 
-@pytest.mark.thorough
 def test_the_demo_plays_on_the_example(home: Path, tmp_path: Path) -> None:
     podwire = podwire_with(home, "d", EXAMPLE, metadata_of(EXAMPLE, tmp_path))
     demo = [sys.executable, "-m", "podwire", "demo", "--network", "static", "--name", podwire.name]
@@ -82,7 +80,6 @@ def test_the_demo_plays_on_the_example(home: Path, tmp_path: Path) -> None:
     assert "✓ 12 steps held" in out
 
 
-@pytest.mark.thorough
 def test_nodes_that_find_each_other_need_no_etcd(home: Path, tmp_path: Path) -> None:
     brought = {"podwire.networks": {"beacon": "tests.support.beacon_network:Beacon"}}
     with cluster_of(home, "beacon", write_metadata(tmp_path, "beacons", brought)) as podwire:

@@ -79,8 +79,8 @@ def small(home: Path) -> Iterator[Podwire]:
     "before",
     [
         {"no_proxy": "corp.example"},
-        pytest.param({}, marks=pytest.mark.thorough),
-        pytest.param({"NO_PROXY": "corp.example, 10.0.0.0/8"}, marks=pytest.mark.thorough),
+        {},
+        {"NO_PROXY": "corp.example, 10.0.0.0/8"},
     ],
 )
 def test_clients_do_not_ask_the_proxy_for_the_cluster(
@@ -116,7 +116,6 @@ def command(podwire: Podwire) -> list[str]:
     return [sys.executable, "-m", "podwire.emulator.cli.main", "env", "--name", podwire.name]
 
 
-@pytest.mark.thorough
 def test_the_demo_holds_behind_a_proxy(home: Path) -> None:
     podwire = Podwire(home, f"pd{os.getpid()}")
     if shutil.which("kubectl", path=podwire.env["PATH"]) is None:

@@ -317,7 +317,6 @@ def test_an_image_is_pulled_from_its_registry(cluster: UserPodwire) -> None:
         cluster.kubectl("delete", "pod", "late", "fish", "--timeout=10s")
 
 
-@pytest.mark.thorough
 def test_an_image_comes_from_the_local_docker(cluster: UserPodwire) -> None:
     made = pod("built", "built:1", restartPolicy="Never")
     apply(cluster, made)
@@ -357,7 +356,6 @@ def test_security_settings_stop_signal_and_sidecar_hold(cluster: UserPodwire) ->
         assert attached.stdout.read().endswith("usr\n")
 
 
-@pytest.mark.thorough
 def test_a_persistent_volume_outlives_its_pods(cluster: UserPodwire) -> None:
     size = {"requests": {"storage": "1Mi"}}
     claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "kept"},
@@ -376,7 +374,6 @@ def test_a_persistent_volume_outlives_its_pods(cluster: UserPodwire) -> None:
         cluster.kubectl("delete", "pod", "writer")
 
 
-@pytest.mark.thorough
 def test_a_program_with_more_memory_than_its_limit_ends(cluster: UserPodwire) -> None:
     limit = {"limits": {"memory": "20Mi"}}
     small = pod("small", "tools:1", "sleep", "1000", resources=limit)
@@ -391,7 +388,6 @@ def test_a_program_with_more_memory_than_its_limit_ends(cluster: UserPodwire) ->
     cluster.kubectl("delete", "pod", "small", "large")
 
 
-@pytest.mark.thorough
 def test_pull_secrets_open_a_registry(cluster: UserPodwire) -> None:
     with serve_any_registry("me:secret") as registry:
         registry.push("closed:1", fish())
@@ -460,7 +456,6 @@ def processes_of(cluster: UserPodwire) -> list[str]:
     return found
 
 
-@pytest.mark.thorough
 def test_a_killed_node_takes_its_containers_along(cluster: UserPodwire) -> None:
     before = processes_of(cluster)
     assert before

@@ -106,7 +106,6 @@ def test_a_killed_cluster_goes_on_and_says_so(stored: Stored) -> None:
     stored.works_as_before()
 
 
-@pytest.mark.thorough
 def test_a_log_out_keeps_a_detached_cluster(stored: Stored) -> None:
     stored.kill(signal.SIGHUP)
     done = stored.podwire.podwire("status", check=False)
@@ -141,7 +140,6 @@ def test_a_cluster_that_ended_by_itself_goes_on(stored: Stored) -> None:
     stored.works_as_before()
 
 
-@pytest.mark.thorough
 def test_other_options_start_empty_and_leave_the_old_one(stored: Stored) -> None:
     """Here, too, the stored cluster goes on, but under another name and so at other addresses."""
     podwire = stored.podwire
@@ -172,9 +170,9 @@ def test_fresh_starts_empty(stored: Stored) -> None:
 @pytest.mark.parametrize(
     ("network", "number"),
     [
-        pytest.param("calico", signal.SIGKILL, id="calico", marks=pytest.mark.thorough),
-        pytest.param("gossip", signal.SIGTERM, id="gossip", marks=pytest.mark.thorough),
-        pytest.param("weave", signal.SIGKILL, id="weave", marks=pytest.mark.thorough),
+        pytest.param("calico", signal.SIGKILL, id="calico"),
+        pytest.param("gossip", signal.SIGTERM, id="gossip"),
+        pytest.param("weave", signal.SIGKILL, id="weave"),
     ],
 )
 def test_every_network_comes_back_with_its_addresses(

@@ -60,7 +60,6 @@ def node_with_a_pod(podwire: Podwire) -> int:
         podwire.podwire("down")
 
 
-@pytest.mark.thorough
 def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path) -> None:
     podwire = Podwire(home, f"t{os.getpid()}")
     (home / "sitecustomize.py").write_text(WATCH_IMPORTS)

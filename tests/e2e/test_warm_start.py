@@ -52,7 +52,6 @@ def test_nothing_is_left_of_a_process_that_was_killed(tmp_path: Path) -> None:
         time.sleep(0.05)
 
 
-@pytest.mark.thorough
 def test_mistakes_are_told_as_by_a_first_start(monkeypatch: pytest.MonkeyPatch) -> None:
     with SyncCluster(nodes=1, dns=False), pytest.raises(PodwireError, match="kitten"):
         SyncCluster(network="kitten").__enter__()

@@ -144,7 +144,6 @@ def owners(podwire: Podwire) -> set[str]:
     return {line.partition("(")[2].partition(")")[0] for line in lines if "(node-" in line}
 
 
-@pytest.mark.thorough
 def test_a_node_that_is_lost_or_removed_gives_its_addresses_back(podwire: Podwire) -> None:
     podwire.podwire("crash", "node-1")
     podwire.kubectl("delete", "node", "node-1")

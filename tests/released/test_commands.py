@@ -25,12 +25,7 @@ pytestmark = [pytest.mark.e2e, pytest.mark.timeout(300)]
 HERE = Path(__file__).parent
 FLAGS = {"flannel": (), "calico": ("--preset", "calico")}
 SESSIONS = [
-    pytest.param(
-        (network, each / f"commands-{network}.txt"),
-        id=f"{each.name}-{network}",
-        # Both networks have the same commands, and Calico more.
-        marks=() if network == "calico" else pytest.mark.thorough,
-    )
+    pytest.param((network, each / f"commands-{network}.txt"), id=f"{each.name}-{network}")
     for network in FLAGS
     for each in sorted(HERE.glob("interface-*"))
 ]

@@ -20,7 +20,6 @@ PACE = Pace(change_s=20, death_s=250, break_s=70, idle_s=20, look_s=0.05, watch_
 
 
 # The same story on processes is played by tests/e2e.
-pytestmark = pytest.mark.thorough
 
 
 def play(name: str) -> Values:

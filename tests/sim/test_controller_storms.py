@@ -20,6 +20,7 @@ from podwire.emulator.kubeclient.resource import (
     SERVICES,
 )
 from podwire.emulator.sim.world import World, simulate
+from tests.support.effort import examples
 
 if TYPE_CHECKING:
     import random
@@ -202,11 +203,8 @@ class Storm:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("seed", "steps"),
-    [(1, 8), *(pytest.param(seed, 100, marks=pytest.mark.thorough) for seed in range(2, 6))],
-)
-def test_controllers_keep_their_promises_in_a_storm(seed: int, steps: int, tmp_path: Path) -> None:
+@pytest.mark.parametrize("seed", range(4, 4 + examples(4)))
+def test_controllers_keep_their_promises_in_a_storm(seed: int, tmp_path: Path) -> None:
     async def story(world: World) -> None:
         network = load_spec("").network
         cluster = await VirtualCluster.start(
@@ -220,7 +218,7 @@ def test_controllers_keep_their_promises_in_a_storm(seed: int, steps: int, tmp_p
         async with asyncio.TaskGroup() as group:
             watching = group.create_task(pods.run())
             await world.until(lambda: sum(map(is_ready, storm.mine())) == storm.replicas)
-            await storm.blow(steps)
+            await storm.blow(100)
 
             def used() -> list[str]:
                 return sorted(pod["status"].get("podIP", "") for pod in pods.lister.list())

@@ -44,7 +44,6 @@ spec: {{selector: {{app: {name}}}, ports: [{{port: {PARTS[name][1]}}}]}}
 """
 
 
-@pytest.mark.thorough
 @pytest.mark.slow
 @pytest.mark.podwire(time="virtual", seed=7, nodes=1)
 async def test_workers_help_until_rng_is_busy(podwire_cluster: podwire.Cluster) -> None:

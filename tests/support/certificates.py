@@ -16,7 +16,7 @@ def names_in(certificate: bytes) -> list[str]:
 
 def trusting() -> ssl.SSLContext:
     """A client's context that takes any certificate."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     return context

@@ -34,11 +34,11 @@ def demonstrate(demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> 
     deadline = time.monotonic() + DETOUR_S
     out = demo.on_node(first, *ping, check=False)
     demo.require("100% packet loss" in out, "the link is not cut")
-    # Each ping waits a second for its answer.
+    for_a_while = ("ping", "-c", "5", "-W", "1", ip)
     while "100% packet loss" in out and time.monotonic() < deadline:
-        out = demo.on_node(first, *ping, check=False, print_command=False)
+        out = demo.on_node(first, *for_a_while, check=False, print_command=False)
+    out = demo.on_node(first, *ping, check=False, print_output=True)
     demo.require(" 0% packet loss" in out, f"no way round within {DETOUR_S:.0f} s")
-    demo.on_node(first, *ping, print_output=True)
     out = demo.on_node(first, "weave", "status", "connections", print_output=True)
     demo.require(out.count(" established ") == 1, "the cut link is still in use")
     _podwire(demo, "heal")

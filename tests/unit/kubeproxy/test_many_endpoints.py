@@ -22,6 +22,7 @@ from podwire.emulator.netstack.netfilter.walk import compile_chain
 from podwire.emulator.netstack.packet import Packet
 from podwire.emulator.wire import ipv4
 from podwire.emulator.wire.tcp import SYN, Tcp
+from tests.support.effort import examples
 from tests.support.kubeproxy_node import View
 from tests.support.operations import executed_lines
 
@@ -166,9 +167,7 @@ def test_many_endpoints_that_come_and_go_get_equal_shares() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in (2, 3))]
-)
+@pytest.mark.parametrize("seed", range(examples(8)))
 def test_endpoints_that_nobody_asked_for_have_the_same_rules_when_somebody_does(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
