@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
@@ -63,6 +63,7 @@ RENEW_RETRY_S: Final = 60.0
 MARGIN_RANGE_S: Final = (60, 1439 * 60)
 # First and longest pause after an error of the watch, doubled each time, as in flannel.
 WATCH_RETRY_S: Final = (0.1, 5.0)
+_EVENTS: Final = {kind: f"Subnet {kind}" for kind in ChangeKind}
 
 
 class NodeKernel(Protocol):
@@ -326,7 +327,9 @@ class _Flanneld:
                 async with self._config.reading_nodes():
                     leases, revision = await self._registry.leases()
                     self._apply_snapshot(leases)
-                del leases  # it would stay as long as the watch
+                # They would stay as long as the watch.
+                del leases
+                self._registry.forget_list()
                 wait_s = WATCH_RETRY_S[0]
                 async with self._client.watch(
                     self._registry.subnets_prefix, prefix=True, start_revision=revision + 1
@@ -365,7 +368,7 @@ class _Flanneld:
 
     def _apply_changes(self, changes: list[Change]) -> None:
         for change in changes:
-            self._env.log_event(*_describe(change))
+            self._env.log_event(_EVENTS[change.kind], _Described(change))
         if changes:
             self._programmer.program_changes(self._view, changes)
 
@@ -393,8 +396,9 @@ class _Flanneld:
         if lease.etcd_lease and expires_at is None:
             # It has an etcd lease of another client, with an unknown TTL: renew it at once.
             expires_at = self._env.clock.monotonic()
-        self._lease = replace(own, mod_revision=lease.mod_revision,
-                              etcd_lease=lease.etcd_lease, expires_at=expires_at)  # fmt: skip
+        self._lease = own._replace(
+            mod_revision=lease.mod_revision, etcd_lease=lease.etcd_lease, expires_at=expires_at
+        )
         self._lease_changed.set()
 
     async def _renew_loop(self) -> None:
@@ -443,9 +447,16 @@ def _write_atomically(path: str, text: str) -> None:
         raise UsageError(f"Failed to write subnet file: {path}: {error.strerror}") from None
 
 
-def _describe(change: Change) -> tuple[str, str]:
-    subnet = str(change.lease.subnet)
-    if change.kind is ChangeKind.REMOVED:
-        return "Subnet removed", subnet
-    verb = "added" if change.kind is ChangeKind.ADDED else "changed"
-    return f"Subnet {verb}", f"{subnet} via {format_ip(change.lease.attrs.public_ip)}"
+class _Described:
+    """The subnet of a change; of many changes only a few are formatted."""
+
+    __slots__ = ("_change",)
+
+    def __init__(self, change: Change) -> None:
+        self._change = change
+
+    def __str__(self) -> str:
+        kind, lease, _ = self._change
+        if kind is ChangeKind.REMOVED:
+            return str(lease.subnet)
+        return f"{lease.subnet} via {format_ip(lease.attrs.public_ip)}"

@@ -168,7 +168,20 @@ class FlannelKernel:
 
     def _perform(self, action: Action) -> None:
         ns = self._ns
+        # The first three come once for each other node.
         match action:
+            case NeighReplace(dev, ip, mac):
+                ns.neigh_replace(dev, ip, mac, NeighState.PERMANENT)
+            case FdbReplace(dev, mac, dst):
+                ns.fdb_replace(dev, mac, dst)
+            case RouteReplace(dst, via):
+                ns.route_replace(_route(dst, via))
+            case NeighDel(dev, ip):
+                ns.neigh_del(dev, ip)
+            case FdbDel(dev, mac):
+                ns.fdb_del(dev, mac)
+            case RouteDel(dst, via):
+                ns.route_del(_route(dst, via))
             case LinkAdd(link):
                 self._add_vxlan(link)
             case LinkDel(name):
@@ -177,18 +190,6 @@ class FlannelKernel:
                 ns.addr_add(dev, address.network, address.length)
             case AddrDel(dev, address):
                 ns.addr_del(dev, address.network, address.length)
-            case NeighReplace(dev, ip, mac):
-                ns.neigh_replace(dev, ip, mac, NeighState.PERMANENT)
-            case NeighDel(dev, ip):
-                ns.neigh_del(dev, ip)
-            case FdbReplace(dev, mac, dst):
-                ns.fdb_replace(dev, mac, dst)
-            case FdbDel(dev, mac):
-                ns.fdb_del(dev, mac)
-            case RouteReplace(dst, via):
-                ns.route_replace(_route(dst, via))
-            case RouteDel(dst, via):
-                ns.route_del(_route(dst, via))
 
     def _add_vxlan(self, link: VxlanLink) -> None:
         self._ns.link_add(

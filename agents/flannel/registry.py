@@ -53,6 +53,8 @@ class LeaseRegistry:
         self._ttl_s = ttl_s
         self._clock = clock
         self._log = log
+        # The last list, by key: a starting node reads it at least twice.
+        self._listed: dict[bytes, Lease] = {}
 
     @property
     def subnets_prefix(self) -> bytes:
@@ -75,8 +77,18 @@ class LeaseRegistry:
     async def leases(self) -> tuple[list[Lease], int]:
         """All leases, and the revision at which they were read."""
         found = await self._client.get(self.subnets_prefix, prefix=True)
-        leases = [lease for kv in found.kvs if (lease := self.read(kv)) is not None]
-        return leases, found.revision
+        known, self._listed = self._listed, {}
+        for kv in found.kvs:
+            lease = known.get(kv.key)
+            if lease is None or lease.mod_revision != kv.mod_revision:
+                lease = self.read(kv)
+            if lease is not None:
+                self._listed[kv.key] = lease
+        return [*self._listed.values()], found.revision
+
+    def forget_list(self) -> None:
+        """Free what makes the next list cheaper."""
+        self._listed = {}
 
     async def lease(self, subnet: Prefix) -> Lease | None:
         """The lease of one subnet, None if there is none."""

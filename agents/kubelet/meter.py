@@ -36,12 +36,13 @@ class Meter:
     def note(self) -> None:
         """Remember the totals of now; rates are counted from them."""
         programs = (self._program(each, 0) for each in self._containers())
-        self._rates.note((self._node(), *programs), self._clock.time())
+        self._rates.note((self._node(0), *programs), self._clock.time())
 
     def summary(self) -> dict[str, Any]:
         """The answer of ``/stats/summary``."""
         running = [*self._containers()]
-        grown = _resident_bytes() - self._memory_before - sum(c.files.memory() for c in running)
+        resident = _resident_bytes()
+        grown = resident - self._memory_before - sum(c.files.memory() for c in running)
         share = max(0, grown) // max(1, len(running))
         pods = [
             (
@@ -50,7 +51,7 @@ class Meter:
             )
             for worker in self._workers.values()
         ]
-        return summary(self._node_name, self._rates, self._node(), pods, self._clock.time())
+        return summary(self._node_name, self._rates, self._node(resident), pods, self._clock.time())
 
     def _containers(self) -> Iterator[Container]:
         for worker in self._workers.values():
@@ -59,9 +60,9 @@ class Meter:
     def _program(self, container: Container, memory: int) -> Program:
         return Program(container.container_id, container.started_at, *container.used(memory))
 
-    def _node(self) -> Program:
+    def _node(self, memory: int) -> Program:
         used_s = time.process_time() - self._cpu_before_s
-        return Program("", self._started_at, used_s, _resident_bytes())
+        return Program("", self._started_at, used_s, memory)
 
 
 def _resident_bytes() -> int:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import ipaddress
 import json
 import re
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
@@ -22,7 +21,9 @@ if TYPE_CHECKING:
 _KEY: Final = re.compile(r"(\d+\.\d+\.\d+\.\d+)-(\d+)(?:&([a-f\d:]+)-(\d+))?")
 # What flannel itself writes.  Each node reads that of each other one, and as JSON it takes five
 # times as long.
-_USUAL_DATA: Final = re.compile(r'\{"VNI":([1-9][0-9]{0,7}),"VtepMAC":"([0-9a-f:]{17})"\}')
+_USUAL_DATA: Final = re.compile(
+    r'\{"VNI":([1-9][0-9]{0,7}),"VtepMAC":"((?:[0-9a-f]{2}:){5}[0-9a-f]{2})"\}'
+)
 _USUAL_VALUE: Final = re.compile(
     rb'\{"PublicIP":"([0-9.]{7,15})","PublicIPv6":null,"BackendType":"vxlan","BackendData":(%b)\}'
     % _USUAL_DATA.pattern.encode()
@@ -45,8 +46,7 @@ class VxlanData(NamedTuple):
     vtep_mac: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class LeaseAttrs:
+class LeaseAttrs(NamedTuple):
     """The value of a lease; ``backend_data`` is compact JSON text, "" if absent."""
 
     public_ip: int
@@ -54,8 +54,7 @@ class LeaseAttrs:
     backend_data: str = ""
 
 
-@dataclass(frozen=True, slots=True)
-class Lease:
+class Lease(NamedTuple):
     """The lease of a subnet for a node.
 
     ``expires_at`` is in seconds of the agent's clock, None for a reservation (a key without an
@@ -143,11 +142,9 @@ def _public_ip(text: str) -> int:
 
 def parse_vxlan_data(text: str) -> VxlanData:
     """Read BackendData of a vxlan lease; raises WireError."""
-    fields: dict[str, Any]
     if usual := _USUAL_DATA.fullmatch(text):
-        fields = {"vni": int(usual[1]), "vtepmac": usual[2]}
-    else:
-        fields = _object(text.encode(), "BackendData of a vxlan lease")
+        return VxlanData(int(usual[1]), bytes.fromhex(usual[2].replace(":", "")))
+    fields = _object(text.encode(), "BackendData of a vxlan lease")
     mac, vni = fields.get("vtepmac"), fields.get("vni", 0)
     if not isinstance(mac, str) or not isinstance(vni, int):
         raise WireError("BackendData of a vxlan lease has no VtepMAC")

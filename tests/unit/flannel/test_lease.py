@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 
 import pytest
 
@@ -133,7 +132,7 @@ def test_a_previous_subnet_that_overlaps_another_node_s_is_not_taken() -> None:
 
 
 def test_an_own_lease_of_both_families_is_none_of_this_network() -> None:
-    dual = replace(lease("10.3.5.0/24", "172.17.4.201"), ipv6="fd00:1::/64")
+    dual = lease("10.3.5.0/24", "172.17.4.201")._replace(ipv6="fd00:1::/64")
     decision = leaser().propose([dual])
     assert decision.delete == (dual,)
     assert isinstance(decision.action, Create)
@@ -162,7 +161,7 @@ def test_view_never_reports_the_own_lease_nor_renewals() -> None:
     view = LeaseView(Prefix.parse("10.3.5.0/24"))
     other = lease("10.3.6.0/24")
     assert [c.kind for c in view.reset([lease("10.3.5.0/24"), other])] == [ChangeKind.ADDED]
-    assert view.put(replace(other, etcd_lease=9, mod_revision=5)) == []
+    assert view.put(other._replace(etcd_lease=9, mod_revision=5)) == []
     assert view.put(lease("10.3.5.0/24")) == []
     assert view.remove(Prefix.parse("10.3.5.0/24")) == []
     assert view.reset([lease("10.3.5.0/24"), other]) == []
