@@ -1,4 +1,4 @@
-"""Linux's calls for namespaces and mounts that Python 3.11 lacks, by ctypes.
+"""Linux's calls that Python 3.11 lacks, or only a build for old systems such as conda's, by ctypes.
 
 Only the standard library is imported here and in what the runner imports: its start must be quick.
 """
@@ -38,6 +38,15 @@ PR_SET_NO_NEW_PRIVS: Final = 38
 PR_SET_SECCOMP: Final = 22
 # linux/seccomp.h
 SECCOMP_MODE_FILTER: Final = 2
+# fcntl(2), and its seals against further seals, shrinking, growing and writing
+F_ADD_SEALS: Final = 1033
+ALL_SEALS: Final = 1 | 2 | 4 | 8
+# memfd_create(2)
+_MFD_CLOEXEC: Final = 1
+_MFD_ALLOW_SEALING: Final = 2
+# The same on all processors; glibc has functions for them since 2.36.
+_SYS_PIDFD_SEND_SIGNAL: Final = 424
+_SYS_PIDFD_OPEN: Final = 434
 
 _libc: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -46,6 +55,25 @@ def _check(result: int, what: str) -> None:
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number), what)
+
+
+def pidfd_open(pid: int) -> int:
+    """A descriptor that is readable when the process has ended."""
+    descriptor: int = _libc.syscall(_SYS_PIDFD_OPEN, pid, 0)
+    _check(descriptor, "pidfd_open")
+    return descriptor
+
+
+def pidfd_send_signal(descriptor: int, number: int) -> None:
+    """Send a signal to the process of such a descriptor."""
+    _check(_libc.syscall(_SYS_PIDFD_SEND_SIGNAL, descriptor, number, None, 0), "pidfd_send_signal")
+
+
+def memfd_create(name: str) -> int:
+    """A file in memory that can be sealed; programs that this one executes do not get it."""
+    descriptor: int = _libc.memfd_create(name.encode(), _MFD_CLOEXEC | _MFD_ALLOW_SEALING)
+    _check(descriptor, "memfd_create")
+    return descriptor
 
 
 def unshare(flags: int) -> None:

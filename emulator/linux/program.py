@@ -100,7 +100,7 @@ def _stop_like(child: int) -> None:
 
 
 def _wait(child: int, gone: int) -> ProgramEnd:
-    ended = os.pidfd_open(child)
+    ended = calls.pidfd_open(child)
     waiting = select.poll()
     waiting.register(ended, select.POLLIN)
     waiting.register(gone, select.POLLIN)

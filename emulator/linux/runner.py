@@ -221,7 +221,7 @@ class Runner:
 
     def _watch_end(self, pid: int) -> int:
         """Have ``_ended`` called when a child ends; returns its descriptor."""
-        descriptor = self._programs[pid] = os.pidfd_open(pid)
+        descriptor = self._programs[pid] = calls.pidfd_open(pid)
         self._events.register(descriptor, select.POLLIN)
         return descriptor
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import podwire
 from podwire.emulator.errors import PodwireError
+from podwire.emulator.linux import calls
 from podwire.emulator.linux.runner import MAX_DESCRIPTORS, MAX_MESSAGE
 
 if TYPE_CHECKING:
@@ -76,12 +77,11 @@ def _copy_of_interpreter() -> int | None:
     info = os.stat(sys.executable)
     if info.st_uid != os.getuid() and not os.access(sys.executable, os.W_OK):
         return None
-    copy = os.memfd_create("python", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING)
+    copy = calls.memfd_create("python")
     with open(sys.executable, "rb") as source:
         while os.sendfile(copy, source.fileno(), None, info.st_size):
             pass
-    seals = fcntl.F_SEAL_WRITE | fcntl.F_SEAL_GROW | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_SEAL
-    fcntl.fcntl(copy, fcntl.F_ADD_SEALS, seals)
+    fcntl.fcntl(copy, calls.F_ADD_SEALS, calls.ALL_SEALS)
     return copy
 
 
@@ -136,7 +136,7 @@ class RunnerClient:
             raise NoNamespacesError(error.errno, str(error)) from None
 
     def _reap_later(self, process: subprocess.Popen[bytes]) -> None:
-        ended = os.pidfd_open(process.pid)
+        ended = calls.pidfd_open(process.pid)
 
         def reap() -> None:
             self._loop.remove_reader(ended)

@@ -29,6 +29,7 @@ from podwire.emulator.cluster.role_table import have_ready
 from podwire.emulator.cluster.spec import load_spec
 from podwire.emulator.cluster.zygote import hide_objects
 from podwire.emulator.errors import UsageError
+from podwire.emulator.linux import calls
 from podwire.emulator.runtime.late_certificates import import_aiohttp
 from podwire.emulator.runtime.memory import fill_gaps, use_large_pages
 from podwire.emulator.runtime.signals import remember_signals
@@ -61,7 +62,7 @@ MODULES: Final = (
 class _Server:
     def __init__(self, requests: socket.socket, owner: int) -> None:
         self._requests = requests
-        self._owner = os.pidfd_open(owner)
+        self._owner = calls.pidfd_open(owner)
         # The descriptor of a running command → its pid, and where its end is told.
         self._commands: dict[int, tuple[int, int]] = {}
 
@@ -93,7 +94,7 @@ class _Server:
             _run(request, out, err)
         os.close(out)
         os.close(err)
-        self._commands[os.pidfd_open(pid)] = pid, answers
+        self._commands[calls.pidfd_open(pid)] = pid, answers
         os.write(answers, str(pid).encode())
 
     def _tell_end(self, command: int) -> None:

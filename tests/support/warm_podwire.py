@@ -21,6 +21,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgpack
 
+from podwire.emulator.linux import calls
+
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -95,7 +97,7 @@ class Running:
         self._connection = connection
         # Its number may soon be another's, since nobody has to wait for it.
         try:
-            self._process: int | None = os.pidfd_open(pid)
+            self._process: int | None = calls.pidfd_open(pid)
         except ProcessLookupError:
             self._process = None
         self._code: int | None = None
@@ -104,7 +106,7 @@ class Running:
         """Do nothing if it has ended."""
         if self._process is not None:
             with contextlib.suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._process, number)
+                calls.pidfd_send_signal(self._process, number)
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
