@@ -115,13 +115,17 @@ class Growth:
         self._api = api
         self._nodes = nodes
 
-    async def pods(self, count: int) -> float:
-        """Seconds for the pods of a Deployment behind one Service, from nothing."""
+    async def pods(self, count: int) -> tuple[float, float]:
+        """Seconds for the pods of a Deployment behind one Service, from nothing.
+
+        The first are those until all are ready in its EndpointSlices.
+        """
         began = time.monotonic()
         await self._api.create(SERVICES, {"metadata": META, "spec": SERVICE})
         await self._api.create(DEPLOYMENTS, deployment(count))
         version = await ready_endpoints(self._api, count, began)
-        return max(await in_all_nodes(self._nodes, version, began))
+        ready_s = time.monotonic() - began
+        return ready_s, max(await in_all_nodes(self._nodes, version, began))
 
     async def services(self, count: int) -> float:
         """Seconds for Services that all select the same pods, with their EndpointSlices."""
@@ -178,7 +182,9 @@ async def measure(
         roles = Roles(status)
         roles.forget()
         what = f"{pods:,} pods on {len(clients)} nodes behind one Service, in all nodes' rules"
-        found = [Row(what, await growth.pods(pods), "s")]
+        ready_s, took_s = await growth.pods(pods)
+        found = [Row(what, took_s, "s")]
+        found.append(Row("… pods Running and in the EndpointSlices", pods / ready_s, "/s"))
         found += [Row(f"… processor time of {role}", s, "s") for role, s in roles.used().items()]
         if services:
             what = f"… {services:,} more Services of these pods, in all nodes' rules"
