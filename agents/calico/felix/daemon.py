@@ -9,11 +9,14 @@ A pod of another node costs one look at each IP set, whatever the numbers of pod
 (``core/elsewhere.py``).  Another node costs itself and its blocks, and a block itself
 (``core/other_nodes.py``).  Any other change takes a look at this node's pods, and at all policies,
 nodes and blocks; the pause after it grows with the time that took, and with the number of nodes.
+A policy ends that pause: pods start within milliseconds, and one that is made after a policy is to
+meet it.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
@@ -35,6 +38,8 @@ if TYPE_CHECKING:
 
 # How soon to try again if a device does not exist yet; it may appear at any moment.
 RETRY_S: Final = 0.25
+# In the keys of NetworkPolicies and GlobalNetworkPolicies.
+_POLICIES: Final = "networkpolicies/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +86,7 @@ class _Felix:
         self._ns = ns
         self._dirty = asyncio.Event()
         self._pace = Pace(env.clock.monotonic, config.min_sync_s)
+        self._resting: asyncio.Timeout | None = None
         self._runs_mirror = mirror is None
         self._mirror = mirror or Mirror(datastore, PREFIXES, None, env.log)
         # Watched only once VXLAN is in use; without it, the routes to blocks come from BGP.
@@ -110,6 +116,9 @@ class _Felix:
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         if self._reader.note(self._mirror.items, keys) or self._applied is None:
             self._read_again()
+            if self._resting is not None and any(_POLICIES in key for key in keys):
+                self._resting.reschedule(0)
+                self._resting = None
         elif self._dataplane.elsewhere.changed or self._others.have_changed:
             self._dirty.set()
 
@@ -149,7 +158,7 @@ class _Felix:
                     first = False
                     self._env.ready(f"felix programs {self._config.node_name}")
             took = self._env.clock.monotonic() - began
-            await self._pace.rest(took, self._dirty, self._nodes)
+            await self._rest(took)
             try:
                 async with asyncio.timeout(self._config.resync_s if complete else RETRY_S):
                     await self._dirty.wait()
@@ -157,6 +166,14 @@ class _Felix:
                     anew = bool(self._last_error)
             except TimeoutError:
                 anew = True
+
+    async def _rest(self, took_s: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(None) as self._resting:
+                try:
+                    await self._pace.rest(took_s, self._dirty, self._nodes)
+                finally:
+                    self._resting = None
 
     def _read(self) -> State:
         self._is_stale = False

@@ -17,6 +17,7 @@ from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
 from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime.clock import real_clock
 from podwire.emulator.runtime.role import RoleEnv
@@ -82,6 +83,21 @@ async def test_a_policy_comes_into_force_and_out_of_it() -> None:
         key = running.put(CLOSED)
         await until(lambda: not world.passes("api", "web", "UDP", 53), "the policy is in force")
         assert world.passes("host", "web", "UDP", 53)
+        running.store.remove(key)
+        await until(lambda: world.passes("api", "web", "UDP", 53), "the policy is gone")
+
+
+async def test_a_policy_does_not_wait_for_a_rest_to_end(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def rest_for_ever(*_: object) -> None:
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(Pace, "rest", rest_for_ever)
+    async with felix(resync_s=60) as running:
+        world = running.world
+        key = running.put(CLOSED)
+        await until(lambda: not world.passes("api", "web", "UDP", 53), "the policy is in force")
         running.store.remove(key)
         await until(lambda: world.passes("api", "web", "UDP", 53), "the policy is gone")
 
