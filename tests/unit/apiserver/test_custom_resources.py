@@ -57,6 +57,19 @@ def documented(definition: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
+def test_a_changed_definition_is_served_and_documented_anew() -> None:
+    registry = Registry(load_kinds())
+    custom = Definitions(registry)
+    for text in ("first", "second"):
+        changed = definition(description=text)
+        changed["spec"]["names"]["shortNames"] = [text]
+        custom.sync([changed])
+        assert registry.get("example.com", "v1", "coins").short_names == (text,)
+        (document,) = custom.documents()
+        schemas = json.loads(zlib.decompress(document, GZIP))["components"]["schemas"]
+        assert schemas["com.example.v1.Coin"]["description"] == text
+
+
 def test_stored_objects_get_the_defaults_of_today() -> None:
     more = definition()
     (version,) = more["spec"]["versions"]
