@@ -123,6 +123,8 @@ def move_code_together(order: Order) -> bool:
     functions = [each for each in all_functions() if _is_in(each, order.functions)]
     functions.sort(key=lambda function: not _is_in(function, order.until_ready))
     for function in functions:
+        _look_at(function.__code__)
+    for function in functions:
         found.add((function.__module__, function.__qualname__))
         original = function.__code__
         copy = copies.get(id(original))
@@ -138,6 +140,14 @@ def move_code_together(order: Order) -> bool:
 
 def _is_in(function: FunctionType, functions: Mapping[str, frozenset[str]]) -> bool:
     return function.__qualname__ in functions.get(function.__module__, ())
+
+
+def _look_at(code: CodeType) -> None:
+    """Have Python make what a copy needs and the original keeps: it would lie between copies."""
+    _ = code.co_code, code.co_varnames, code.co_cellvars, code.co_freevars
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            _look_at(constant)
 
 
 def _copy(code: CodeType) -> CodeType:

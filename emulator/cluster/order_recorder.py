@@ -7,6 +7,7 @@ was before the fork.  This is checked once, when the node ends, and does not slo
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 from array import array
@@ -90,11 +91,15 @@ class OrderRecorder:
                 with contextlib.suppress(OSError):
                     self._until_ready = self._coverage.ran()
 
+        running = asyncio.create_task(node(replace(env, on_ready=on_ready)), name=env.log.name)
         try:
-            await node(replace(env, on_ready=on_ready))
+            await asyncio.wait([running])
         finally:
+            # Before it is stopped: what runs only then would lie among the rest.
             if ready:
                 self.save()
+            running.cancel()
+            await running
 
     def save(self) -> None:
         """Write the functions that ran until now; if that fails, nothing happens."""

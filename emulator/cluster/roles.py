@@ -30,6 +30,7 @@ from podwire.emulator.cluster.control_plane_role import kubeconfig
 from podwire.emulator.cluster.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
 from podwire.emulator.cluster.directory import CUTS
 from podwire.emulator.cluster.home import image_folder
+from podwire.emulator.cluster.immortal import HAS_IMMORTALS, make_all_immortal
 from podwire.emulator.cluster.order import move_code_together
 from podwire.emulator.cluster.order_file import OrderFile
 from podwire.emulator.cluster.order_recorder import OrderRecorder
@@ -37,7 +38,7 @@ from podwire.emulator.cluster.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
 from podwire.emulator.cluster.spec import NodeSpec
 from podwire.emulator.images.table import default_registry
 from podwire.emulator.netstack.netfilter.iptables.restore import learn_rules
-from podwire.emulator.runtime.memory import fill_gaps
+from podwire.emulator.runtime.memory import fill_gaps, fill_pools
 from podwire.emulator.runtime.tls import warm_up_handshakes
 from podwire.emulator.shell.commands.table import node_commands
 from podwire.etcd.core.http2 import huffman
@@ -65,6 +66,8 @@ UNRELATED: Final = (
     (Mapping, (str,)),
     (os.PathLike, (str,)),
 )
+# For so few nodes a third of a second matters more than the 7 MB each that immortal objects save.
+FEW_NODES: Final = 5
 # More nodes than this for each processor are a crowd.
 NODES_PER_PROCESSOR: Final = 8
 # The nice value of a crowd's nodes: a tenth of the CPU weight of etcd and the control plane.
@@ -93,7 +96,10 @@ def warm_up(plan: ClusterPlan, order_file: OrderFile | None) -> dict[str, Role]:
             import podwire.emulator.dns.asking
             import podwire.emulator.images.coredns  # noqa: F401
     share_code(plan.spec.network)
+    immortalizes = HAS_IMMORTALS and len(plan.nodes) > FEW_NODES
     fill_gaps()  # so that the moved code lies together, too
+    if immortalizes:
+        fill_pools()
     order = order_file.order
     if not move_code_together(order):
         order = replace(order, is_current=False)
@@ -103,6 +109,9 @@ def warm_up(plan: ClusterPlan, order_file: OrderFile | None) -> dict[str, Role]:
         with contextlib.suppress(OSError):  # no order is recorded then
             recorder = OrderRecorder(order, order_file, run_pod=Container.run)
             roles[first] = functools.partial(recorder.record, roles[first])
+    if immortalizes:
+        make_all_immortal()
+        fill_pools()
     fill_gaps()
     return roles
 

@@ -15,7 +15,11 @@ _STEP: Final = 16
 MAX_GAPS: Final = 2000
 # Too large for any gap, so it lies at the end of the heap.
 _END_BYTES: Final = 100_000
-
+# Python keeps objects up to this size in pools, each with blocks of one size.
+MAX_SMALL_BYTES: Final = 512
+POOL_BYTES: Final = 16 * 1024
+# Imports leave half as many.  The limit is for a Python without pools (PYTHONMALLOC=malloc).
+MAX_POOL_GAPS: Final = 100_000
 
 # What a page table of x86-64 and most others can describe by one entry.
 LARGE_PAGE: Final = 1 << 21
@@ -85,3 +89,22 @@ def fill_gaps() -> None:
         while left and (allocate(size) or end) < end:
             left -= 1
     free(end)
+
+
+def fill_pools() -> None:
+    """The same for Python's pools of small objects; it takes 30 ms.
+
+    It pays only if objects are immortal: else a forked process copies most of these pages anyway.
+    """
+    try:
+        import ctypes
+    except ImportError:  # as above
+        return
+    signature = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)
+    allocate = signature(("PyObject_Malloc", ctypes.pythonapi))
+    left = MAX_POOL_GAPS
+    for size in range(MAX_SMALL_BYTES, 0, -_STEP):
+        sizes = [size] * (POOL_BYTES // size)
+        # Until as many blocks as a pool has come from no more than two.
+        while left > 0 and len({block // POOL_BYTES for block in map(allocate, sizes)}) > 2:
+            left -= len(sizes)

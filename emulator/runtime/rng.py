@@ -8,7 +8,7 @@ import random
 
 def real_rng() -> random.Random:
     """A generator seeded by the operating system; call it after a fork, never before."""
-    return random.Random(os.urandom(32))
+    return random.Random(int.from_bytes(os.urandom(32)))  # bytes would need SHA-512 imported
 
 
 def seeded_rng(seed: int, *path: str) -> random.Random:

@@ -23,6 +23,7 @@ import msgpack
 from podwire.emulator.cluster.caller import expect_message
 from podwire.emulator.cluster.generated_code import generated_code
 from podwire.emulator.cluster.home import home
+from podwire.emulator.cluster.immortal import make_all_immortal
 from podwire.emulator.cluster.order import intern_names, move_code_together
 from podwire.emulator.cluster.order_file import OrderFile
 from podwire.emulator.cluster.role_table import have_ready
@@ -150,6 +151,7 @@ def _import_all() -> None:
     _prepare_credentials()
     fill_gaps()
     move_code_together(order)
+    make_all_immortal()
     have_ready(network.name)
 
 

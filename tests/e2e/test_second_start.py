@@ -13,13 +13,15 @@ import pytest
 
 import podwire
 from podwire.emulator.cluster.cache_files import MAX_BYTECODE, keep_bytecode
+from podwire.emulator.cluster.immortal import HAS_IMMORTALS
+from podwire.emulator.cluster.roles import FEW_NODES
 from tests.support.harness import Podwire, wait_for
 
 POD = """
 apiVersion: v1
 kind: Pod
 metadata: {name: web}
-spec: {containers: [{name: nginx, image: nginx}]}
+spec: {nodeName: node-0, containers: [{name: nginx, image: nginx}]}
 """
 
 
@@ -48,9 +50,9 @@ def private_kib(pid: int) -> int:
     return sum(int(line.split()[1]) for line in lines if line.startswith("Private_"))
 
 
-def node_with_a_pod(podwire: Podwire) -> int:
-    """KiB that the one node of a cluster has for itself; the cluster is down afterwards."""
-    podwire.podwire("up", "--nodes", "1", "--detach")
+def node_with_a_pod(podwire: Podwire, nodes: int = 1) -> int:
+    """KiB that a node with a pod has for itself; the cluster is down afterwards."""
+    podwire.podwire("up", "--nodes", str(nodes), "--detach")
     try:
         podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
         podwire.kubectl("create", "-f", "-", stdin=POD)
@@ -76,6 +78,14 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
     assert node_with_a_pod(podwire) < first - 1024
     assert imports.read_text() == ""
     assert file.stat().st_mtime_ns == written.st_mtime_ns
+
+
+@pytest.mark.skipif(not HAS_IMMORTALS, reason="needs Python 3.12")
+def test_a_node_with_a_pod_takes_less_than_8_mb(home: Path) -> None:
+    podwire = Podwire(home, f"t{os.getpid()}")
+    podwire.env["XDG_CACHE_HOME"] = str(home / "cache")
+    node_with_a_pod(podwire)
+    assert node_with_a_pod(podwire, FEW_NODES + 1) * 1024 < 8_000_000
 
 
 @pytest.mark.parametrize("cache", ["/dev/null", "relative"])
