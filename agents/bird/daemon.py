@@ -424,12 +424,12 @@ class BirdDaemon:
         """Set the listening sockets' options for neighbours: MD5 keys, TTL security."""
         if not self._listeners():
             return
-        if any(peer.config.ttl_security for peer in self.speaker.peers.values()):
+        if any(peer.config.ttl_security for peer in self.speaker.protected.values()):
             # A peer with TTL security ignores a handshake that does not come with 255.
             for listener in self._listeners():
                 listener.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, 255)
         wanted: dict[str, str] = {}
-        for peer in self.speaker.peers.values():
+        for peer in self.speaker.protected.values():
             address = self._resolve(peer.config.neighbor) if peer.config.password else None
             if address is not None:
                 wanted[address[0]] = peer.config.password

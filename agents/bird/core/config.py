@@ -8,6 +8,7 @@ by value: the speaker keeps each session whose protocol did not change.
 from __future__ import annotations
 
 import enum
+import operator
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -297,7 +298,7 @@ class SpeakerConfig:
         """Names are unique and the router id is a number other than 0."""
         if not 0 < self.router_id <= 0xFFFFFFFF:
             raise UsageError("Router ID must be configured and not be 0.0.0.0")
-        names = [bgp.name for bgp in self.bgp] + [static.name for static in self.static]
+        names = list(map(operator.attrgetter("name"), (*self.bgp, *self.static)))
         names.append(self.device.name)
         if self.kernel is not None:
             names.append(self.kernel.name)

@@ -14,8 +14,10 @@ changes.  ``set_trace`` gives a protocol a listener; without one tracing costs n
 
 from __future__ import annotations
 
+import itertools
+import operator
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.events import Event, MessageTap, PeerListChanged, ProtocolLogged
 from podwire.agents.bird.core.machine.local_protocols import LocalProtocols
@@ -28,12 +30,18 @@ from podwire.agents.bird.core.session.speaker_interface import ProtoState
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Sequence
+    from collections.abc import Container, Iterator, Mapping, Sequence
 
     from podwire.agents.bird.core.config import BgpConfig, SpeakerConfig
     from podwire.agents.bird.core.machine.kernel import KernelPort
     from podwire.agents.bird.core.session.connection import Connection
     from podwire.agents.bird.core.tracing import Trace
+
+_name_of: Final = operator.attrgetter("name")
+
+
+def _not_in(others: Container[int], protocols: Mapping[int, BgpConfig]) -> Iterator[BgpConfig]:
+    return map(protocols.__getitem__, itertools.filterfalse(others.__contains__, protocols))
 
 
 class Speaker:
@@ -62,6 +70,11 @@ class Speaker:
         self.peers: dict[str, Peer] = {}
         # Peers by the neighbour's address.
         self._by_neighbor: dict[int, list[Peer]] = {}
+        # Those with a password or TTL security, by name.
+        self.protected: dict[str, Peer] = {}
+        # The protocols of the last configuration, by their ``id``, and whether it had BFD.
+        self._applied: dict[int, BgpConfig] = {}
+        self._used_bfd = False
         self.local = LocalProtocols(kernel, self.tables, self.resolvers, now)
         self.recovery_until: float | None = now + config.recovery_wait_s if recover else None
         self.is_stopping = False
@@ -88,15 +101,18 @@ class Speaker:
             self.router_id = config.router_id
             for peer in list(self.peers.values()):
                 self._remove_peer(peer, now, changed=True)
+            self._applied = {}
         self.config = config
         self._apply(config, now)
         self._process_changes(now)
 
     def _apply(self, config: SpeakerConfig, now: float) -> None:
         self.local.configure(config, now, held=self.recovering)
-        wanted = {bgp.name: bgp for bgp in config.bgp}
-        for name, peer in list(self.peers.items()):
-            new = wanted.get(name)
+        # Protocols whose configuration is the very object of the last one are not looked at.
+        old, self._applied = self._applied, dict(zip(map(id, config.bgp), config.bgp, strict=True))
+        wanted = {bgp.name: bgp for bgp in _not_in(old, self._applied)}
+        for name in map(_name_of, _not_in(self._applied, old)):
+            peer, new = self.peers[name], wanted.get(name)
             if new is None:
                 self._remove_peer(peer, now, changed=False)
             elif new != peer.config:
@@ -104,19 +120,26 @@ class Speaker:
         for name, bgp in wanted.items():
             if name not in self.peers:
                 self._add_peer(bgp, now)
-        self.peers = {name: self.peers[name] for name in wanted}
+        names = list(map(_name_of, config.bgp))
+        self.peers = dict(zip(names, map(self.peers.__getitem__, names), strict=True))
+        for name, bgp in wanted.items():
+            self.protected.pop(name, None)
+            if bgp.password or bgp.ttl_security:
+                self.protected[name] = self.peers[name]
+            if len(at_one_address := self._by_neighbor[bgp.neighbor]) > 1:
+                at_one_address.sort(key=lambda peer: names.index(peer.config.name))
         if config.bfd is not None:
             self.local.since.setdefault(config.bfd.name, now)
-        self._by_neighbor = {}
-        for peer in self.peers.values():
-            self._by_neighbor.setdefault(peer.config.neighbor, []).append(peer)
-            peer.update_bfd()
+        for name in wanted if self.uses_bfd == self._used_bfd else names:
+            self.peers[name].update_bfd()
+        self._used_bfd = self.uses_bfd
         self.check_recovery()
         self._events.append(PeerListChanged())
 
     def _add_peer(self, config: BgpConfig, now: float) -> None:
         peer = Peer(config, self, now)
         self.peers[config.name] = peer
+        self._by_neighbor.setdefault(config.neighbor, []).append(peer)
         if not any(left.config.neighbor == config.neighbor for left in self._removed_peers):
             peer.start(now)
         self.touch(peer)
@@ -135,6 +158,10 @@ class Speaker:
 
     def _remove_peer(self, peer: Peer, now: float, *, changed: bool) -> None:
         del self.peers[peer.config.name]
+        self.protected.pop(peer.config.name, None)
+        self._by_neighbor[peer.config.neighbor].remove(peer)
+        if not self._by_neighbor[peer.config.neighbor]:
+            del self._by_neighbor[peer.config.neighbor]
         peer.remove(now, changed=changed)
         self._removed_peers.append(peer)
         self.touch(peer)
@@ -454,7 +481,6 @@ class Speaker:
         if peer not in self._removed_peers:
             return
         self._removed_peers.remove(peer)
-        for other in self.peers.values():
-            if other.config.neighbor == peer.config.neighbor:
-                other.start(now)
-                self.touch(other)
+        for other in self.peers_at(peer.config.neighbor):
+            other.start(now)
+            self.touch(other)

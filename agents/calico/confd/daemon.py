@@ -1,13 +1,12 @@
 """confd as a daemon: follows the datastore and Services, and updates speaker and files.
 
-A change only marks the configuration as stale; one task then computes the whole plan again and
-configures the speaker.  The files, which are only for users to read, are written when changes
-pause.
+A change only marks the configuration as stale; one task then brings it up to date and configures
+the speaker.  The files, which are only for users to read, are written when changes pause.
 
-Pods and other nodes' blocks cost it nothing, and a node that is no peer of this one a look at the
-BGPPeers.  After any other change BIRD gets a whole configuration, as from Calico's confd: a look at
-all nodes and peers, and at all Services if any are announced.  The pause after it grows with the
-time that took.
+Pods and other nodes' blocks cost it nothing.  Another node costs a look at the BGPPeers, and in a
+full mesh one session (``core/mesh.py``).  For any other change it makes a whole configuration, as
+Calico's confd does: a look at all nodes and peers, and at all Services if any are announced.  The
+pause after it grows with the time that took.
 """
 
 from __future__ import annotations
@@ -16,13 +15,13 @@ import asyncio
 import base64
 import binascii
 import contextlib
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import CALICO_TIMERS
-from podwire.agents.calico.confd.core.peering import concerns
+from podwire.agents.calico.confd.core.mesh import Mesh
+from podwire.agents.calico.confd.core.peering import concerns, is_in_mesh
 from podwire.agents.calico.confd.core.plan import make_plan
-from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.services import read_services, wants_services
 from podwire.agents.calico.confd.core.speaker import SpeakerConfigs
 from podwire.agents.calico.confd.core.state import StateReader, confirmed_claims, owned_blocks
@@ -135,8 +134,12 @@ class _Confd:
         self._nodes = 1
         # The state of the last plan, and this node in it.
         self._last: tuple[State, BgpNode] | None = None
-        # The plan that is not written to the files yet, and since when.
-        self._unwritten: BgpPlan | None = None
+        # The last configuration, the nodes that it has to be told of, and whether that is not all.
+        self._mesh: Mesh | None = None
+        self._mesh_changes: dict[str, BgpNode | None] = {}
+        self._needs_whole = True
+        # What is not written to the files yet, and since when.
+        self._unwritten: Mesh | None = None
         self._unwritten_since = 0.0
         self._problems: tuple[str, ...] = ()
         self._last_error = ""
@@ -150,11 +153,17 @@ class _Confd:
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         """Ignore changes that do not concern BGP, such as a node's new tunnel address."""
         news = self._reader.note(self._mirror.items, keys, self._matters)
-        if self._update_claims(keys) or news:
+        self._needs_whole |= self._update_claims(keys) or news
+        if self._needs_whole or self._mesh_changes:
             self._stale.set()
 
-    def _matters(self, node: BgpNode) -> bool:
-        return self._stale.is_set() or self._last is None or concerns(*self._last, node)
+    def _matters(self, node: BgpNode, now: BgpNode | None) -> bool:
+        """Whether a node needs a whole configuration; else it is noted if it is of the mesh."""
+        if self._needs_whole or self._last is None or concerns(*self._last, node):
+            return True
+        if is_in_mesh(*self._last, node):
+            self._mesh_changes[node.name] = now
+        return False
 
     def _update_claims(self, keys: tuple[str, ...]) -> bool:
         """Update this node's confirmed affinities; returns True if one was added or removed."""
@@ -172,6 +181,7 @@ class _Confd:
         return news
 
     def _changed(self, event: object, old: object, new: object) -> None:
+        self._needs_whole = True
         self._stale.set()
 
     async def run(self) -> None:
@@ -182,7 +192,8 @@ class _Confd:
             while True:
                 self._stale.clear()
                 began = self._env.clock.monotonic()
-                await self._update(group)
+                if self._needs_whole or self._retry or not self._update_mesh():
+                    await self._update(group)
                 took = self._env.clock.monotonic() - began
                 ended = self._env.clock.monotonic()
                 await self._idle()
@@ -218,9 +229,22 @@ class _Confd:
         else:
             self._unwritten, self._last_error = None, ""
 
+    def _update_mesh(self) -> bool:
+        """Configure the speaker for the nodes that have changed; False if that is not enough."""
+        changes, self._mesh_changes = self._mesh_changes, {}
+        if self._mesh is None:
+            return False
+        speaker = self._mesh.change(changes)
+        if speaker is None:
+            return False
+        self._nodes = max(self._nodes, len(speaker.bgp))
+        self._send(speaker, self._mesh)
+        return True
+
     async def _update(self, group: asyncio.TaskGroup) -> None:
         """Compute the plan and configure the speaker; retried after an error."""
-        self._retry = False
+        self._retry = self._needs_whole = False
+        self._mesh = None
         try:
             state = await self._read()
         except (DatastoreError, EtcdError) as error:
@@ -244,18 +268,21 @@ class _Confd:
             self._log_problems((*problems, str(error)))
             return
         self._log_problems((*problems, *self._configs.problems))
-        if speaker != self._sent:
-            first = self._sent is None
-            self._sent = speaker
-            if self._unwritten is None:
-                self._unwritten_since = self._env.clock.monotonic()
-            # Leave out of the files what BIRD would reject, and sessions whose password is missing.
-            spoken = {bgp.name for bgp in speaker.bgp if not bgp.disabled}
-            peers = tuple(peer for peer in plan.peers if peer.name in spoken)
-            self._unwritten = replace(plan, peers=peers)
-            self._on_config(speaker)
-            if first:
-                self._env.ready(f"confd configures {len(speaker.bgp)} BGP sessions")
+        self._mesh = Mesh(state, plan, self._configs, self._passwords, speaker)
+        self._send(speaker, self._mesh)
+
+    def _send(self, speaker: SpeakerConfig, mesh: Mesh) -> None:
+        if self._unwritten is not None:
+            self._unwritten = mesh
+        if speaker == self._sent:
+            return
+        first = self._sent is None
+        self._sent = speaker
+        if self._unwritten is None:
+            self._unwritten, self._unwritten_since = mesh, self._env.clock.monotonic()
+        self._on_config(speaker)
+        if first:
+            self._env.ready(f"confd configures {len(speaker.bgp)} BGP sessions")
 
     async def _follow_services(self, group: asyncio.TaskGroup) -> None:
         """Watch Services from now on; most clusters do not announce any."""
@@ -284,6 +311,7 @@ class _Confd:
         self._retry = self._retry or len(verified) < len(claims)
         own = tuple(claim.cidr for claim in verified.values())
         blocks_of = {self._config.node_name: tuple(sorted(own))} if own else {}
+        self._mesh_changes.clear()
         return self._reader.read(blocks_of)
 
     def _services(self) -> tuple[Service, ...]:
@@ -349,11 +377,11 @@ class _Confd:
                 problems.append(f"Secret {NAMESPACE}/{secret.name}: {secret.key} is no text")
         self._passwords = found
 
-    def _write(self, plan: BgpPlan) -> None:
+    def _write(self, mesh: Mesh) -> None:
         """Write the files that differ, each atomically."""
         directory = self._config.root / CONFIG_DIR
         directory.mkdir(parents=True, exist_ok=True)
-        for name, text in render(plan, self._passwords).items():
+        for name, text in mesh.files().items():
             path = directory / name
             if path.exists() and path.read_text() == text:
                 continue

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.calico.confd import daemon
+from podwire.agents.calico.confd.core import mesh
 from podwire.agents.calico.confd.daemon import CONFIG_DIR, NAMESPACE, ConfdConfig, run_confd
 from podwire.agents.calico.ipam.core.model import affinity_key, affinity_value, block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
@@ -113,13 +114,13 @@ async def test_files_that_cannot_be_written_hold_nobody_up(
 ) -> None:
     tries = 0
 
-    def render(*of: Any) -> dict[str, str]:
+    def render(*of: Any, **more: Any) -> dict[str, str]:
         nonlocal tries
         tries += 1
-        return real_render(*of)
+        return real_render(*of, **more)
 
-    real_render = daemon.render
-    monkeypatch.setattr(daemon, "render", render)
+    real_render = mesh.render
+    monkeypatch.setattr(mesh, "render", render)
     monkeypatch.setattr(daemon, "QUIET_S", 0.01)
     monkeypatch.setattr(daemon, "RETRY_S", 0.01)
     in_the_way = tmp_path / CONFIG_DIR / "bird.cfg"

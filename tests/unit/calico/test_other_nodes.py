@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import logging
 import random
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.calico.confd.daemon import ConfdConfig, run_confd
+from podwire.agents.bird.core.config import SpeakerConfig
+from podwire.agents.bird.core.speaker import Speaker
+from podwire.agents.calico.confd.daemon import CONFIG_DIR, ConfdConfig, run_confd
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource, to_stored
@@ -159,3 +162,52 @@ def test_behind_reflectors_a_node_costs_confd_the_same(tmp_path: Path) -> None:
             return lines
 
     assert cost(150) < 1.1 * cost(15)
+
+
+def test_in_a_full_mesh_a_node_costs_confd_and_bird_the_same(tmp_path: Path) -> None:
+    def cost(nodes: int) -> int:
+        with cluster("Never") as running:
+            running.add(range(nodes))
+            speaker = Speaker(SpeakerConfig(1), random.Random(1), now=0)
+            config = ConfdConfig("kube-0", tmp_path)
+            configure = functools.partial(speaker.configure, now=0)
+            running.start(run_confd(config, running.env, running.store, None, configure))
+            lines = cost_of_a_node(running, nodes)
+            written = (tmp_path / CONFIG_DIR / "bird.cfg").read_text()
+            assert len(speaker.peers) == written.count("protocol bgp") == nodes + 1
+            return lines
+
+    assert cost(150) < 1.1 * cost(15)
+
+
+def test_bird_has_the_configuration_of_a_confd_that_starts_anew(tmp_path: Path) -> None:
+    rng = random.Random(1)
+
+    def confd(folder: str) -> tuple[list[Any], asyncio.Task[None]]:
+        configs: list[Any] = []
+        config = ConfdConfig("kube-0", tmp_path / folder)
+        task = running.start(run_confd(config, running.env, running.store, None, configs.append))
+        return configs, task
+
+    def files(folder: str) -> dict[str, str]:
+        return {file.name: file.read_text() for file in (tmp_path / folder / CONFIG_DIR).iterdir()}
+
+    with cluster("Never") as running:
+        running.put("BGPPeer", "rr", {"peerSelector": "has(rr)"})
+        configs, _ = confd("old")
+        for _ in range(60):
+            for _ in range(3):
+                # Sometimes two have one address.
+                bgp: dict[str, Any] = {"ipv4Address": f"172.31.0.{rng.randint(1, 12)}/24"}
+                bgp |= rng.choice(({}, {}, {"asNumber": 7}, {"routeReflectorClusterID": "1.1.1.1"}))
+                labels = {"rr": "yes"} if rng.random() < 0.05 else {}
+                key = running.put("Node", rng.choice("abcde"), {"bgp": bgp}, labels=labels)
+                if rng.random() < 0.5:
+                    running.settle()
+                if rng.random() < 0.3:
+                    running.store.remove(key)
+            running.settle()
+            anew, task = confd("new")
+            task.cancel()
+            assert configs[-1] == anew[-1]
+            assert files("old") == files("new")

@@ -19,7 +19,7 @@ from podwire.emulator.addr import format_ip, parse_ip
 from podwire.emulator.errors import UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from podwire.agents.calico.confd.core.state import BgpNode, State
 
@@ -76,6 +76,11 @@ class Peer:
 
 def peers_of(state: State, own: BgpNode) -> tuple[tuple[Peer, ...], tuple[str, ...]]:
     """The sessions of a node, mesh first, and the errors of invalid BGPPeers."""
+    explicit, problems = _explicit(state, own)
+    return (*mesh_of(state, own, state.nodes), *explicit), problems
+
+
+def _explicit(state: State, own: BgpNode) -> tuple[list[Peer], tuple[str, ...]]:
     problems: list[str] = []
     explicit: dict[tuple[int, int | None], Peer] = {}
     # Global BGPPeers come first: they win over node-specific ones with the same address.
@@ -88,17 +93,27 @@ def peers_of(state: State, own: BgpNode) -> tuple[tuple[Peer, ...], tuple[str, .
             continue
         for peer in found:
             explicit.setdefault((peer.ip, peer.port), peer)
-    mesh = () if not state.mesh_enabled or own.cluster_id else _mesh(state, own)
-    return (*mesh, *sorted(explicit.values(), key=lambda peer: peer.name)), tuple(problems)
+    return sorted(explicit.values(), key=lambda peer: peer.name), tuple(problems)
 
 
 def concerns(state: State, own: BgpNode, node: BgpNode) -> bool:
-    """Whether the sessions of ``own`` depend on a node; the state's nodes are not looked at."""
-    alone, both = (peers_of(replace(state, nodes=nodes), own) for nodes in ((own,), (own, node)))
+    """Whether more of ``own`` than its mesh depends on a node; the state's nodes do not count."""
+    alone, both = (_explicit(replace(state, nodes=nodes), own) for nodes in ((own,), (own, node)))
     return node.name == own.name or alone != both
 
 
-def _mesh(state: State, own: BgpNode) -> tuple[Peer, ...]:
+def is_in_mesh(state: State, own: BgpNode, node: BgpNode) -> bool:
+    """Whether ``own`` has a session of the mesh with a node."""
+    is_other = node.name != own.name and node.ip != own.ip
+    return is_other and state.mesh_enabled and not own.cluster_id and not node.cluster_id
+
+
+def mesh_of(state: State, own: BgpNode, nodes: Iterable[BgpNode]) -> tuple[Peer, ...]:
+    """The sessions of the mesh that ``own`` has with these nodes."""
+    # Of two nodes with one address the last counts: a session is named after it.
+    members = {node.ip: node for node in nodes if is_in_mesh(state, own, node)}
+    if not members:
+        return ()
     password = secret_of(state.config.get("nodeMeshPassword"))
     restart = seconds(state.config.get("nodeMeshMaxRestartTime"))
     default_as = state.as_number
@@ -111,12 +126,11 @@ def _mesh(state: State, own: BgpNode) -> tuple[Peer, ...]:
             password,
             restart,
         )
-        for node in state.nodes
-        if node.name != own.name and not node.cluster_id and node.ip != own.ip
+        for node in members.values()
     )
 
 
-# Cached, as the whole mesh is computed again for every new node.
+# Cached, as a whole configuration is made for each of the node's own blocks.
 @functools.lru_cache(maxsize=MAX_MESH)
 def _mesh_peer(
     own: int,

@@ -47,7 +47,7 @@ from podwire.emulator.addr import format_ip
 from podwire.emulator.errors import UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.agents.bird.core.filters.language import Condition, NetPattern, Statement
     from podwire.agents.calico.confd.core.peering import Peer, Secret
@@ -61,10 +61,15 @@ _SECTIONS: Final = (
 )
 
 
-def render(plan: BgpPlan, passwords: Mapping[Secret, str] | None = None) -> dict[str, str]:
-    """The three files by name; they contain the ``passwords`` in clear text, as BIRD needs them."""
+def render(
+    plan: BgpPlan, passwords: Mapping[Secret, str] | None = None, *, mesh: Sequence[str] = ()
+) -> dict[str, str]:
+    """The three files by name; they contain the ``passwords`` in clear text, as BIRD needs them.
+
+    ``mesh`` has the ``session_text`` of peers of the mesh that are not in the plan.
+    """
     return {
-        "bird.cfg": _bird(plan, passwords or {}),
+        "bird.cfg": _bird(plan, passwords or {}, mesh),
         "bird_aggr.cfg": _aggregation(plan),
         "bird_ipam.cfg": _ipam(plan),
     }
@@ -168,7 +173,7 @@ def _function(name: str, body: tuple[Statement, ...], argument: str = "") -> str
 # The files ---------------------------------------------------------------------------------------
 
 
-def _bird(plan: BgpPlan, passwords: Mapping[Secret, str]) -> str:
+def _bird(plan: BgpPlan, passwords: Mapping[Secret, str], mesh: Sequence[str]) -> str:
     debug = _debug(plan)
     parts = [
         HEADER,
@@ -183,7 +188,8 @@ def _bird(plan: BgpPlan, passwords: Mapping[Secret, str]) -> str:
         _TEMPLATE.format(debug=debug, description=DESCRIPTION, own=plan.as_number),
     ]
     for kind, title, none in _SECTIONS:
-        found = [_peer(plan, peer, passwords) for peer in plan.peers if peer.kind == kind]
+        found = [session_text(plan, peer, passwords) for peer in plan.peers if peer.kind == kind]
+        found += mesh if kind == MESH else ()
         if kind == MESH and plan.node.cluster_id:
             none = "none: a route reflector is in no mesh"
         parts.append(f"# {title}\n" + ("\n".join(found) if found else f"# {none}\n"))
@@ -242,7 +248,8 @@ def _calls(plan: BgpPlan, peer: Peer, direction: str, internal: str) -> str:
     )
 
 
-def _peer(plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> str:
+def session_text(plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> str:
+    """A peer's protocol in bird.cfg."""
     port = "" if peer.port is None else f" port {peer.port}"
     lines = []
     if peer.kind != MESH:

@@ -46,7 +46,7 @@ NOT_DIRECT: Final = ("-cali*", "-kube-ipvs*", "*")
 class SpeakerConfigs:
     """Makes configurations, and reuses the sessions of the last one that are unchanged.
 
-    Otherwise each change of one of n nodes would make every node compute n sessions.
+    Otherwise each new block of one of n nodes would make it compute n sessions.
     """
 
     def __init__(self, timers: Timers = CALICO_TIMERS, recovery_wait_s: float = 240.0) -> None:
@@ -70,13 +70,14 @@ class SpeakerConfigs:
         problems = []
         for peer in plan.peers:
             try:
-                sessions[peer] = self._sessions.get(peer) or self._session(plan, peer, known)
+                sessions[peer] = self._sessions.get(peer) or self.session(plan, peer, known)
             except UsageError as error:
                 problems.append(f"BGP peer {peer.name} is left out: {error}")
         self._sessions, self.problems = sessions, tuple(problems)
         return _whole(plan, tuple(self._sessions.values()), self._recovery_wait_s)
 
-    def _session(self, plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> BgpConfig:
+    def session(self, plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> BgpConfig:
+        """One more session for the plan that was made last; raises UsageError."""
         key = (peer.filters, peer.as_number == plan.as_number)
         filters = self._filters.get(key)
         if filters is None:

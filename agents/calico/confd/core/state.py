@@ -127,11 +127,12 @@ class StateReader:
         self,
         items: Mapping[str, KVPair],
         changed: Iterable[str],
-        matters: Callable[[BgpNode], bool] = lambda node: True,
+        matters: Callable[[BgpNode, BgpNode | None], bool] = lambda node, now: True,
     ) -> bool:
         """Parse the keys that changed; returns True if a record is different now.
 
-        A node counts only if it ``matters``, as it was or as it is.
+        A node counts only if it ``matters``, as it was or as it is.  That also gets it as it is
+        now, or None.
         """
         news = False
         for key in changed:
@@ -140,7 +141,9 @@ class StateReader:
             if now == (old := self._known.get(key, _NOTHING)):
                 continue
             news = news or any(
-                matters(each.record) if type(each.record) is BgpNode else each != _NOTHING
+                matters(each.record, now.record)
+                if type(each.record) is BgpNode
+                else each != _NOTHING
                 for each in (old, now)
             )
             if now == _NOTHING:
