@@ -268,6 +268,7 @@ async def serve_at(
             await aggregation.close()
             await nodes.close()
             cache.end_watches()
+            handler.heartbeats.close()
             await runner.cleanup()
             objects.threads.close()
 

@@ -368,6 +368,25 @@ class Objects:
                 return out
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
+    async def replace_valid(
+        self, resource: ResourceType, namespace: str, name: str, change: Callable[[Obj], Obj | None]
+    ) -> bool:
+        """Store a change that cannot make an object invalid; False if it needs ``modify``.
+
+        ``change`` leaves its argument as it is, and returns None for any other change.
+        """
+        await self.cache.fresh()
+        old = self.peek(resource, namespace, name)
+        if old is None or old["metadata"].get("managedFields"):
+            return False
+        if self.admission is not None and self.admission.concerns(resource, namespace):
+            return False
+        new, revision = change(old), int(old["metadata"]["resourceVersion"])
+        if new is None or new == old:
+            return False
+        stored = await self._replace(resource, namespace, new, old, revision, dry_run=False)
+        return stored is not None
+
     def _note_manager(self, call: Call, old: Obj, new: Obj) -> None:
         """Record the field manager.
 

@@ -11,6 +11,7 @@ from podwire.agents.apiserver.auth import user_object
 from podwire.agents.apiserver.batches import serve_batch
 from podwire.agents.apiserver.call import Call
 from podwire.agents.apiserver.computed import Computed
+from podwire.agents.apiserver.heartbeats import Heartbeats
 from podwire.agents.apiserver.metrics import Metrics
 from podwire.agents.apiserver.negotiate import accepted, indent, respond
 from podwire.emulator.apimachinery.lifecycle import new_uid
@@ -25,6 +26,7 @@ from podwire.emulator.apimachinery.status import (
 )
 from podwire.emulator.errors import UsageError
 from podwire.emulator.kubeclient.batches import BATCH_PATH
+from podwire.emulator.kubeclient.heartbeats import PROTOCOL as HEARTBEATS
 from podwire.emulator.runtime.open_files import is_exhausted
 from podwire.emulator.runtime.stretches import Measured, StepClock
 
@@ -94,6 +96,9 @@ class ApiServer:
         self._rng = rng
         self._log = log
         self._steps = StepClock()
+        self.heartbeats = Heartbeats(
+            rest.objects, authenticator.user, self.handle, is_judged=gate is not None
+        )
 
     async def handle(
         self, request: web.BaseRequest, user: UserInfo | None = None
@@ -105,6 +110,8 @@ class ApiServer:
                 return await serve_batch(request, functools.partial(self.handle, user=user))
             if self._gate is not None:
                 user = await self._gate.admit(request, user)
+            if request.headers.get("Upgrade") == HEARTBEATS:
+                await self.heartbeats.serve(request)
             work = Measured(self._route(request, user), self._steps)
             try:
                 response = await work

@@ -26,9 +26,9 @@ from podwire.agents.kubelet.worker import PodWorker
 from podwire.emulator.apimachinery.hostports import host_ports, ports_clash
 from podwire.emulator.errors import PodwireError
 from podwire.emulator.images.table import default_registry
-from podwire.emulator.kubeclient.batches import BatchingClient
 from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kubeclient.events import EventRecorder
+from podwire.emulator.kubeclient.heartbeats import KubeletClient
 from podwire.emulator.kubeclient.informer import Informer
 from podwire.emulator.kubeclient.meta import key_of
 from podwire.emulator.kubeclient.resource import PODS, SERVICES
@@ -331,7 +331,7 @@ async def run_kubelet(
         from podwire.agents.kubelet.real_containers import real_containers
 
         registry, containers = real_containers(config, env.log)
-    async with BatchingClient(
+    async with KubeletClient(
         config.kubeconfig,
         rng=env.rng,
         user_agent="kubelet",

@@ -20,6 +20,7 @@ from podwire.agents.kubelet.core.node import (
 from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.texts import STARTING
 from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kubeclient.heartbeats import KubeletClient
 from podwire.emulator.kubeclient.informer import Informer
 from podwire.emulator.kubeclient.meta import resource_version
 from podwire.emulator.kubeclient.resource import LEASES, NODES
@@ -173,6 +174,8 @@ class OwnNode:
             self._look_at_node.clear()
             not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
             denied = differs(self._config, self._node, not_ready)
+            # What the Node is known to say.
+            said = None if denied or now >= due_at else self._config.annotations()
             if not_ready != reported or denied or now >= due_at:
                 try:
                     # Else it was said just now, when the node registered.
@@ -196,9 +199,28 @@ class OwnNode:
             if not_ready is not None:
                 await asyncio.sleep(READY_POLL_S)
                 continue
-            loop = asyncio.get_running_loop()
-            timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), self._look_at_node.set)
+            await self._until_news(said, due_at)
+
+    async def _until_news(self, said: Mapping[str, str] | None, due_at: float) -> None:
+        """Wait until the Node has changed, its network is not as it was, or a report is due."""
+        loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
+
+        def check() -> None:
+            nonlocal timer
+            try:
+                is_same = complaint_of(self._plugin) is None and self._config.annotations() == said
+            except Exception:  # it is raised again in the task
+                is_same = False
+            if is_same and self._role.clock.monotonic() < due_at:
+                timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
+            else:
+                self._look_at_node.set()
+
+        timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
+        try:
             await self._look_at_node.wait()
+        finally:
             timer.cancel()
 
     async def _send_node_status(self) -> None:
@@ -230,13 +252,9 @@ class OwnNode:
         lease = node_lease(self._config, uid, self._role.clock.time())
         try:
             if self._has_lease:
-                await self._client.patch(
-                    LEASES,
-                    LEASE_NAMESPACE,
-                    self._config.node_name,
-                    {"spec": lease["spec"]},
-                    "merge",
-                )
+                client, name, patch = self._client, self._config.node_name, {"spec": lease["spec"]}
+                if not (isinstance(client, KubeletClient) and await client.renew(name, patch)):
+                    await client.patch(LEASES, LEASE_NAMESPACE, name, patch, "merge")
                 return
         except ApiError as error:
             if not error.is_not_found:

@@ -424,11 +424,14 @@ class RestClient:
             notices.answered()
         return response
 
+    def _usual_headers(self) -> dict[str, str]:
+        headers = {"Accept": "application/json", "User-Agent": self._user_agent}
+        if self.config.token:
+            headers["Authorization"] = f"Bearer {self.config.token}"
+        return headers
+
     def _open(self) -> aiohttp.ClientSession:
         if self._session is None:
-            headers = {"Accept": "application/json", "User-Agent": self._user_agent}
-            if self.config.token:
-                headers["Authorization"] = f"Bearer {self.config.token}"
             context = self.config.ssl_context()
             # Watches keep their connections; max_inflight bounds the others.
             options: dict[str, Any] = {"limit": 0, "keepalive_timeout": KEEPALIVE_S}
@@ -442,7 +445,7 @@ class RestClient:
             self._session = aiohttp.ClientSession(
                 connector=connector,
                 connector_owner=self._connector is None,
-                headers=headers,
+                headers=self._usual_headers(),
                 auto_decompress=True,
                 skip_auto_headers=("Accept-Encoding",),
                 cookie_jar=aiohttp.DummyCookieJar(),
