@@ -13,6 +13,7 @@ from podwire.emulator.addr import parse_ip
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime import underlay, underlay_socket
 from podwire.emulator.runtime.kernel_driver import KernelDriver
+from podwire.emulator.runtime.sniffers import Sniffers
 from podwire.emulator.runtime.underlay import UnderlayDriver
 from podwire.emulator.runtime.underlay_socket import Batch, UnderlaySocket, probe_offload
 from tests.support.waiting import until
@@ -124,7 +125,8 @@ async def test_batches_cross_as_the_same_datagrams(pair: Pair) -> None:
     assert pair.nic_a.arp == {NODE_B: b"\2" * 6}
 
 
-async def test_offload_is_used_where_the_kernel_has_it() -> None:
+async def test_offload_is_used_where_the_kernel_has_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Sniffers, "are_there", lambda self: False)  # such as those of other tests
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         can = probe_offload(probe)
     if can != (True, True):
