@@ -160,13 +160,12 @@ class NodeCni:
 
         After a restart of the node's process, no sandbox is live.
         """
-        directory = self._path("var/lib/cni/flannel")
-        dead = sorted(
-            path.name
-            # A name with a dot is that of a record whose writer was killed.
-            for path in (directory.glob("[!.]*") if directory.is_dir() else ())
-            if path.name not in live
-        )
+        try:
+            names = os.listdir(f"{self._root_text}/var/lib/cni/flannel")
+        except (FileNotFoundError, NotADirectoryError):
+            return ()
+        # A name with a dot is that of a record whose writer was killed.
+        dead = sorted(name for name in {*names}.difference(live) if not name.startswith("."))
         for container_id in dead:
             self.delete(container_id, f"cni-{container_id}")
         return tuple(dead)

@@ -72,8 +72,8 @@ class NodeKernel(Protocol):
     @property
     def root(self) -> NodeNamespace: ...
     @property
-    def generation(self) -> int:
-        """Another number after each change of routes, neighbours, devices or rules."""
+    def on_next_change(self) -> list[Callable[[], None]]:
+        """Each is called once, at the next change of routes, neighbours, devices or rules."""
         ...
 
 
@@ -310,13 +310,13 @@ class _Flanneld:
 
     async def _resync_loop(self) -> None:
         """Repair rules and routes; nothing to do where nobody has changed anything."""
-        seen = -1
         while True:
             await until_tick(self._config.rules_resync_s)
-            if self._node.generation != seen:
-                self._ensure_rules()
-                self._programmer.repair(self._view)
-                seen = self._node.generation
+            self._ensure_rules()
+            self._programmer.repair(self._view)
+            changed = asyncio.Event()
+            self._node.on_next_change.append(changed.set)
+            await changed.wait()
 
     # Leases
 

@@ -37,6 +37,7 @@ from podwire.emulator.kubeclient.meta import join_key, key_of, labels_of, resour
 from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.kubeclient.rest import RestClient
 from podwire.emulator.runtime.notices import API_SERVER
+from podwire.emulator.runtime.ticks import next_tick
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -64,6 +65,10 @@ class NodeKernel(Protocol):
 
     @property
     def root(self) -> NodeNamespace: ...
+    @property
+    def generation(self) -> int:
+        """Another number after each change of rules, sets or devices."""
+        ...
 
 
 def make_proxier(namespace: NodeNamespace, node: NodeConfig) -> Proxier:
@@ -147,6 +152,9 @@ class _KubeProxy:
         self._dirty = asyncio.Event()
         # Set if a service has changed, not only endpoints.
         self._is_urgent = asyncio.Event()
+        self._kernel = kernel
+        # The kernel's generation when the last sync began, if that was complete and went well.
+        self._checked: int | None = None
         self._proxier = make_proxier(kernel.root, config.node)
         self._node_ports: tuple[NodePort, ...] | None = None
         self._external_ports: tuple[ExternalPort, ...] = ()
@@ -226,8 +234,10 @@ class _KubeProxy:
             self._is_urgent.clear()
             began = self._env.clock.monotonic()
             newest, newest_service = self._newest, self._newest_service
+            self._checked, generation = None, self._kernel.generation
             try:
                 await self._sync(complete=complete)
+                self._checked = generation if complete else None
                 self._config.on_applied(newest)
                 self._config.on_services_applied(newest_service)
             except PodwireError as error:
@@ -250,11 +260,14 @@ class _KubeProxy:
         """
         clock = self._env.clock
         began = clock.monotonic()
-        try:
-            async with asyncio.timeout(self._config.resync_s):
-                await self._dirty.wait()
-        except TimeoutError:
-            return True, False
+        while not self._dirty.is_set():
+            now = asyncio.get_running_loop().time()
+            try:
+                async with asyncio.timeout_at(next_tick(now, self._config.resync_s)):
+                    await self._dirty.wait()
+            except TimeoutError:
+                if self._checked != self._kernel.generation:
+                    return True, False
         passed_s = clock.monotonic() - began
         if passed_s >= sum(rest):
             return False, False

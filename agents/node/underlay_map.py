@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 PREFIX: Final = b"/podwire/underlay/"
 # Seconds until a dead node's entry expires: more than a restart takes (about 1 s), but few enough
-# to see the effect in a demonstration.  It is renewed with the kubelet's heartbeats.
-LEASE_TTL_S: Final = 20
+# to see the effect in a demonstration.  It is renewed with every other heartbeat of the kubelet.
+LEASE_TTL_S: Final = 30
 RETRY_S: Final = 0.5
 # Logged bytes of an invalid value; entries are shorter.
 MAX_LOGGED_BYTES: Final = 200
@@ -122,7 +122,7 @@ class UnderlayMap:
                 else:
                     await self._client.lease_keep_alive_once(lease)
                 failing = False
-                await until_tick(LEASE_TTL_S / 2)
+                await until_tick(LEASE_TTL_S * 2 / 3)
             except (EtcdError, OSError) as error:
                 # Keep the lease: it may still exist when etcd works again.
                 if isinstance(error, EtcdError) and error.code is Code.NOT_FOUND:

@@ -69,6 +69,8 @@ class Kernel:
         self.timers = Timers(self.wake)
         self.flows = FlowCache(self)
         self.generation = 0
+        # Each is called once, when the generation changes next.
+        self.on_next_change: list[Callable[[], None]] = []
         self.tracer: TraceBuffer | None = None
         # None while the cables to all pods are whole.
         self.cables: Cables | None = None
@@ -189,6 +191,8 @@ class Kernel:
     def invalidate_flows(self) -> None:
         """Something a cached flow depends on changed."""
         self.generation += 1
+        while self.on_next_change:
+            self.on_next_change.pop()()
 
     # -- time and work ---------------------------------------------------------------------------
 

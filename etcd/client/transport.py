@@ -178,6 +178,7 @@ class ClientConnection(asyncio.Protocol):
         # One for all unary calls: rings when the first of them is due.
         self._deadline: asyncio.TimerHandle | None = None
         self._pinged_at = float("-inf")
+        self._pings, self._awaits_ping = True, False
         self._received_data = False
         # No new calls: the connection is lost or draining, or the server sent GOAWAY.
         self.closed = False
@@ -188,6 +189,10 @@ class ClientConnection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
+        # On the loopback the end of a server is told at once, and with only one endpoint a new
+        # connection is of no use while it hangs.
+        is_local = str((transport.get_extra_info("peername") or ("",))[0]).startswith("127.")
+        self._pings = not (is_local and self._keepalive is ONE_ENDPOINT)
         self._write()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -205,6 +210,10 @@ class ClientConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received_data = True
+        if self._awaits_ping and self._timer is not None:
+            self._timer.cancel()
+            time_s, timeout_s = self._keepalive
+            self._start_keepalive_timer(time_s, since=self._pinged_at + timeout_s)
         for event in self._h2.receive_data(data, now=self._loop.time()):
             if isinstance(event, h2.DataReceived):
                 self._on_data(event)
@@ -263,10 +272,10 @@ class ClientConnection(asyncio.Protocol):
             self._write_scheduled = True
             self._loop.call_soon(self._write)
 
-    def _start_keepalive_timer(self, wait_s: float) -> None:
-        self._received_data = False
+    def _start_keepalive_timer(self, wait_s: float, since: float = 0.0) -> None:
+        self._received_data = self._awaits_ping = False
         # An idle process has its timers on common ticks; a short time has to be exact.
-        at = self._loop.time() + wait_s
+        at = max(self._loop.time(), since) + wait_s
         if wait_s == ONE_ENDPOINT.time_s:
             at = next_tick(at - TICK_LATE_S, wait_s)
         self._timer = self._loop.call_at(at, self._on_keepalive_timer)
@@ -283,14 +292,8 @@ class ClientConnection(asyncio.Protocol):
         self._pinged_at = self._loop.time()
         self._h2.ping()
         self._write()
-        self._received_data = False
-        self._timer = self._loop.call_later(self._keepalive.timeout_s, self._on_keepalive_timeout)
-
-    def _on_keepalive_timeout(self) -> None:
-        if self._received_data:
-            self._start_keepalive_timer(self._keepalive.time_s)
-        else:
-            self.abort()
+        self._awaits_ping = True
+        self._timer = self._loop.call_later(self._keepalive.timeout_s, self.abort)
 
     # Calls ---------------------------------------------------------------------------------
 
@@ -323,7 +326,7 @@ class ClientConnection(asyncio.Protocol):
         return known
 
     def _began(self) -> None:
-        if self._timer is None:
+        if self._timer is None and self._pings:
             self._start_keepalive_timer(self._keepalive.time_s)
         self._schedule_write()
 

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 IDLE_NODES: Final = 100
 # Nodes have collected the garbage of their start by then.
-SETTLED_S: Final = 25.0
-# Several periods of all that is periodic.
-IDLE_S: Final = 30.0
+SETTLED_S: Final = 35.0
+# The longest period of all that is periodic.
+IDLE_S: Final = 60.0
 
 
 def prompt_s(version: Tree, nodes: int) -> float:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +21,6 @@ class RememberingKernel:
 
     def __init__(self, ip: str, seed: int) -> None:
         self.root = self
-        self._asked = 0
         self._rng = random.Random(seed)
         self.netfilter = Netfilter(self, clock=lambda: 0.0, rng=self._rng)
         self._links = {"eth0": LinkInfo(2, "eth0", "underlay", bytes(6), 1500, True, True)}
@@ -45,10 +45,11 @@ class RememberingKernel:
         pass
 
     @property
-    def generation(self) -> int:
-        """Always another one: it is not known what has changed."""
-        self._asked += 1
-        return self._asked
+    def on_next_change(self) -> list[Any]:
+        """It is not known when something changes, so whoever asks is told at once."""
+        told: list[Any] = []
+        asyncio.get_running_loop().call_soon(lambda: told.pop()())
+        return told
 
     def link_add(self, name: str, kind: str, *, mac: bytes | None = None, **attrs: Any) -> None:
         mac = mac or bytes((2, *self._rng.randbytes(5)))

@@ -54,10 +54,11 @@ class FlannelNetwork(NodeNetwork):
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
         self._written_at = 0
+        self._subnet_file = machine.config.root / SUBNET_FILE
 
     def pod_subnets(self) -> Sequence[str]:
         """The subnet that flanneld leased."""
-        file = self._machine.config.root / SUBNET_FILE
+        file = self._subnet_file
         try:
             written_at = file.stat().st_mtime_ns
             # This is asked often, on all nodes.

@@ -9,8 +9,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire.agents.kubeproxy import daemon
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
+from podwire.agents.kubeproxy.proxier import Proxier
 from podwire.emulator.addr import Prefix
 from podwire.emulator.errors import UsageError
 from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, SERVICES
@@ -30,6 +32,7 @@ class Kernel:
 
     def __init__(self) -> None:
         self.root = self
+        self.generation = 0
         self.sysctl: dict[str, int] = {}
         self.netfilter = Netfilter(self, clock=lambda: 0.0, rng=random.Random(1))
 
@@ -40,7 +43,7 @@ class Kernel:
         return None
 
     def invalidate_flows(self) -> None:
-        pass
+        self.generation += 1
 
     def nat(self) -> str:
         return run_iptables(self.netfilter, ["-t", "nat", "-S"]).stdout
@@ -219,3 +222,21 @@ async def test_an_sctp_service_is_left_out_and_said(
         assert "--to-destination 10.2.1.5:8080" in proxy.kernel.nat()
         task.cancel()
     assert "service port default/odd is left out" in caplog.text
+
+
+async def test_rules_are_checked_again_only_after_a_change(
+    proxy: Proxy, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ticks, syncs = [], []
+    next_tick, steps = daemon.next_tick, Proxier.steps
+    monkeypatch.setattr(daemon, "next_tick", lambda *of: ticks.append(1) or next_tick(*of))
+    monkeypatch.setattr(Proxier, "steps", lambda *of, **how: syncs.append(1) or steps(*of, **how))
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(proxy.run(resync_s=0.005))
+        await until(lambda: len(ticks) > 10)
+        assert len(syncs) == 2  # the second finds the first one's changes
+        rules = proxy.kernel.nat()
+        run_iptables(proxy.kernel.netfilter, ["-t", "nat", "-F", "PREROUTING"])
+        assert proxy.kernel.nat() != rules
+        await until(lambda: proxy.kernel.nat() == rules)
+        task.cancel()
