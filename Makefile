@@ -4,6 +4,10 @@ VENV ?= .venv
 BIN := $(VENV)/bin
 # Most modules of the packages are never imported; the others are compiled when they are.
 PIP := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
+# uv takes a tenth of pip's time.  It is told pip's index; pip takes over where that is not enough.
+INDEX = $${PIP_INDEX_URL:-$$($(BIN)/python -m pip config get global.index-url 2>/dev/null)}
+install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
+	$${index:+--default-index "$$index"} $(1) || $(PIP) $(1)
 # Tests start many processes: without bytecode each of them would compile everything anew.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -17,8 +21,10 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	$(PYTHON) -m venv $(VENV)
 	@# Meanwhile bytecode is made: where PYTHONDONTWRITEBYTECODE is set, no start would make it.
 	$(BIN)/python -m compileall -q podwire podwire/emulator/ podwire/agents/ podwire/etcd/ & \
-	  $(PIP) --require-hashes -r requirements-dev.lock && wait $$!
-	$(PIP) --no-deps --no-build-isolation -e .
+	  awk '/^[a-z]/ { is_uv = /^uv==/ } is_uv' requirements-dev.lock | \
+	  $(PIP) --require-hashes -r /dev/stdin && wait $$!
+	$(call install,--require-hashes -r requirements-dev.lock)
+	$(call install,--no-deps --no-build-isolation -e .)
 	@$(BIN)/python -c 'import podwire.emulator.cluster.controlplane, podwire.emulator.cluster.roles'
 	@touch $@
 
