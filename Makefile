@@ -42,11 +42,11 @@ thorough: setup
 BESIDE = $(MAKE) --no-print-directory --keep-going --jobs 2
 TESTS := --hypothesis-profile brief
 
-# Two processes more than processors, for the same reason; the files with clusters come first.  What
+# Three processes more than processors, for the same reason; the files with clusters come first.  What
 # fails in this crowd has to pass alone.
 suite: setup
 	@rm -f .pytest_cache/v/cache/lastfailed
-	$(BIN)/python -m pytest -p tests.support.side_by_side --waiting 2 $(TESTS) tests examples || \
+	$(BIN)/python -m pytest -p tests.support.side_by_side --waiting 3 $(TESTS) tests examples || \
 	  $(BIN)/python -m tests.support.alone $(TESTS)
 
 lint: setup

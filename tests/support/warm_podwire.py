@@ -222,12 +222,15 @@ if __name__ == "__main__":
         if not module.name.endswith(".__main__"):
             importlib.import_module(module.name)
     from podwire.agents.apiserver.definitions import shapes
-    from podwire.emulator.cluster import order, order_file, roles, spec
+    from podwire.emulator.cluster import immortal, order, order_file, roles, spec
+    from podwire.emulator.runtime.memory import use_large_pages
 
     # What each cluster would compute again.
     shapes()
     roles.share_code(network := spec.load_spec("").network)
     order.move_code_together(order_file.OrderFile(network.name).order)
+    immortal.make_all_immortal()
     gc.freeze()  # forks would copy what the collector looks at
+    use_large_pages()
     gc.enable()
     _serve(socket.socket(fileno=int(sys.argv[1])))
