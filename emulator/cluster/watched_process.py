@@ -10,6 +10,14 @@ import sys
 from podwire.emulator.errors import UsageError
 
 
+def _pidfd_open(pid: int) -> int:
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    from podwire.emulator.linux import calls  # conda's Python lacks it
+
+    return calls.pidfd_open(pid)
+
+
 class WatchedProcess:
     """A process; on Linux, a later process with the same pid is not mistaken for it."""
 
@@ -19,11 +27,11 @@ class WatchedProcess:
         self._ended = False
         if sys.platform == "linux":
             try:
-                self._descriptor = os.pidfd_open(pid)
+                self._descriptor = _pidfd_open(pid)
             except ProcessLookupError:
                 self._ended = True
-            except (OSError, AttributeError):
-                pass  # an old kernel, a sandbox that forbids it, or a Python without it (PyPy)
+            except (OSError, ImportError):
+                pass  # an old kernel, a sandbox that forbids it, or a Python without ctypes
 
     def has_ended(self) -> bool:
         """True if it has ended, also if it is still a zombie (Linux)."""

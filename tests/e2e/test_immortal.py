@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
+
+from tests.support.pythons import python_of
 
 ROOT = Path(__file__).parents[2]
 
@@ -54,17 +53,6 @@ del old.new
 gc.collect()
 assert new() is None
 """
-
-
-def python_of(version: str) -> str:
-    """This one, one of pyenv, or one on the PATH."""
-    if version == "{}.{}".format(*sys.version_info):
-        return sys.executable
-    pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
-    found = [*pyenv.glob(f"versions/{version}.*/bin/python"), shutil.which(f"python{version}")]
-    if found[0] is None or subprocess.run([found[0], "-V"], capture_output=True).returncode:
-        pytest.skip(f"no Python {version}")
-    return str(found[0])
 
 
 @pytest.mark.parametrize("version", ["3.12", "3.13", "3.14", "3.15"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
 import subprocess
@@ -56,8 +57,11 @@ def test_a_parent_that_has_ended_before_is_noticed() -> None:
     assert "--with-parent: the process that started podwire has ended already" in said
 
 
-def test_a_python_without_pidfds_notices_the_end_too(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(os, "pidfd_open")
+def test_a_kernel_without_pidfds_notices_the_end_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(pid: int) -> int:
+        raise OSError(errno.ENOSYS, "Function not implemented")
+
+    monkeypatch.setattr(os, "pidfd_open", refuse, raising=False)
     assert not WatchedProcess(os.getpid()).has_ended()
     with subprocess.Popen(["true"]) as child:
         child.wait()

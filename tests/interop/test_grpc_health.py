@@ -19,7 +19,7 @@ async def test_grpcio_learns_the_health() -> None:
         lambda: HealthProtocol(health.get, loop.time, connections), "127.0.0.1", 0
     )
     port = server.sockets[0].getsockname()[1]
-    async with server, grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
         check = channel.unary_unary(
             "/grpc.health.v1.Health/Check",
             request_serializer=HealthCheckRequest.SerializeToString,
@@ -31,6 +31,7 @@ async def test_grpcio_learns_the_health() -> None:
         with pytest.raises(grpc.aio.AioRpcError) as error:
             await check(HealthCheckRequest(service="nosuch"), timeout=5)
         assert error.value.code() is grpc.StatusCode.NOT_FOUND
+    server.close()
     # grpcio keeps connections for later channels.
     for transport in list(connections):
         transport.close()

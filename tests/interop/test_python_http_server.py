@@ -1,19 +1,17 @@
-"""The image python beside this Python's own ``http.server``: the same requests and files."""
+"""The image python beside Python 3.11's own ``http.server``: the same requests and files."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import http.server
-import io
 import os
 import re
 import socket
-import threading
-from functools import partial
+import subprocess
 from typing import TYPE_CHECKING
 
 from tests.support.image_pods import in_virtual_time
+from tests.support.pythons import python_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -72,16 +70,17 @@ def masked(answer: bytes) -> str:
 
 
 @contextlib.contextmanager
-def real_server(root: Path) -> Iterator[int]:
-    handler = partial(http.server.SimpleHTTPRequestHandler, directory=str(root))
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
-        thread = threading.Thread(target=server.serve_forever)
-        thread.start()
+def real_server(root: Path, log: Path) -> Iterator[int]:
+    words = ["-u", "-m", "http.server", "--bind", "127.0.0.1", "--directory", root, "0"]
+    argv = [python_of("3.11"), *words]
+    with (
+        log.open("w") as file,
+        subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=file) as server,
+    ):
         try:
-            yield server.server_address[1]
+            yield int(server.stdout.readline().split()[5])
         finally:
-            server.shutdown()
-            thread.join()
+            server.kill()
 
 
 def ask_real(port: int, request: str) -> bytes:
@@ -96,12 +95,12 @@ def ask_real(port: int, request: str) -> bytes:
 
 
 def test_answers_and_log_lines_are_those_of_the_real_server(tmp_path: Path) -> None:
+    site, log = tmp_path / "site", tmp_path / "log"
     for name, data in FILES.items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_bytes(data)
-        os.utime(tmp_path / name, (MTIME, MTIME))
-    log = io.StringIO()
-    with real_server(tmp_path) as port, contextlib.redirect_stderr(log):
+        (site / name).parent.mkdir(parents=True, exist_ok=True)
+        (site / name).write_bytes(data)
+        os.utime(site / name, (MTIME, MTIME))
+    with real_server(site, log) as port:
         expected = [ask_real(port, request) for request in REQUESTS]
     found: list[bytes] = []
     said: list[str] = []
@@ -121,4 +120,4 @@ def test_answers_and_log_lines_are_those_of_the_real_server(tmp_path: Path) -> N
     in_virtual_time(story)
     for request, mine, real in zip(REQUESTS, found, expected, strict=True):
         assert masked(mine) == masked(real), request[:100]
-    assert masked(said[0].encode()) == masked(log.getvalue().encode())
+    assert masked(said[0].encode()) == masked(log.read_bytes())

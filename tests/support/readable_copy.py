@@ -65,6 +65,8 @@ def readable_copy() -> Copy:
     }
     name = f"python{sys.version_info.major}.{sys.version_info.minor}"
     own = folder / "python"
+    if (own / "lib" / "libssl.so").exists():  # it finds its libraries itself
+        return Copy(folder, str(own / "bin" / name), env)
     if own.exists():
         return Copy(folder, str(own / "bin" / name), env | {"LD_LIBRARY_PATH": f"{own}/lib"})
     return Copy(folder, f"{sys.base_prefix}/bin/{name}", env)
@@ -96,7 +98,9 @@ def _make(folder: Path) -> None:
     if not all(each.stat().st_mode & 0o001 for each in (python, *python.parents)):
         name = f"python{sys.version_info.major}.{sys.version_info.minor}"
         _copy(python / "bin" / name, part / "python" / "bin" / name)
-        for each in (*python.glob("lib/libpython*.so*"), *(python / "lib" / name).iterdir()):
+        # conda's has all its libraries beside it.
+        libraries = "lib/*.so*" if (python / "conda-meta").exists() else "lib/libpython*.so*"
+        for each in (*python.glob(libraries), *(python / "lib" / name).iterdir()):
             if each.name not in LEFT_OUT:
                 _copy(each, part / "python" / each.relative_to(python))
     part.rename(folder)

@@ -19,6 +19,7 @@ PATTERNS = [
     (rb"\xff+", re.DOTALL),
     (r"[Ää]\w", re.IGNORECASE),
     (r"(?x) 1 # one", 0),
+    *((f"x{{{number}}}", 0) for number in range(MIN_LEARNT)),
     (r"a+(?P<end>b)?", re.ASCII | re.IGNORECASE),
 ]
 

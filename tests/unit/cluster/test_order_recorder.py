@@ -69,6 +69,9 @@ def run_node(order: Order, file: OrderFile, *, pods: bool = False) -> Order:
             Pods().start("web")
         raise asyncio.CancelledError
 
+    # As in a new process: code that has run often changes no more.
+    for function in order_recorder.all_functions():
+        function.__code__ = function.__code__.replace()
     move_code_together(order)
     recorder = OrderRecorder(order, file, run_pod=Pods.start)
     env = RoleEnv(real_clock(), real_rng())

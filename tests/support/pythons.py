@@ -1,0 +1,22 @@
+"""Other Pythons of this machine."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+
+def python_of(version: str) -> str:
+    """This one, one of pyenv, or one on the PATH; skips the test if there is none."""
+    if version == "{}.{}".format(*sys.version_info):
+        return sys.executable
+    pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
+    found = [*pyenv.glob(f"versions/{version}.*/bin/python"), shutil.which(f"python{version}")]
+    if found[0] is None or subprocess.run([found[0], "-V"], capture_output=True).returncode:
+        pytest.skip(f"no Python {version}")
+    return str(found[0])
