@@ -21,21 +21,25 @@ _T = TypeVar("_T")
 class Usage:
     """What one program has used."""
 
-    __slots__ = ("cpu_s",)
+    __slots__ = ("_is_running", "cpu_s")
 
     def __init__(self) -> None:
         self.cpu_s = 0.0
+        self._is_running = False
 
     def counting(self, work: Coroutine[Any, Any, _T]) -> Counted[_T]:
         """The same work, counted here with all tasks that it starts."""
         return Counted(work, self)
 
-    def call(self, function: Callable[[], object]) -> None:
-        """Call a function, and count its time."""
-        began_s = time.thread_time()
+    def call(self, function: Callable[..., _T], *arguments: Any) -> _T:
+        """Call a function, and count its time, unless that of its caller is counted."""
+        if self._is_running:
+            return function(*arguments)
+        self._is_running, began_s = True, time.thread_time()
         try:
-            function()
+            return function(*arguments)
         finally:
+            self._is_running = False
             self.cpu_s += time.thread_time() - began_s
 
 
@@ -60,20 +64,12 @@ class Counted(Coroutine[Any, Any, _T]):
     def send(self, value: Any) -> Any:
         """Take one step."""
         _current.set(self._usage)
-        began_s = time.thread_time()
-        try:
-            return self._work.send(value)
-        finally:
-            self._usage.cpu_s += time.thread_time() - began_s
+        return self._usage.call(self._work.send, value)
 
     def throw(self, *error: Any) -> Any:
         """Take one step with an exception."""
         _current.set(self._usage)
-        began_s = time.thread_time()
-        try:
-            return self._work.throw(*error)
-        finally:
-            self._usage.cpu_s += time.thread_time() - began_s
+        return self._usage.call(self._work.throw, *error)
 
     def close(self) -> None:
         """End it."""

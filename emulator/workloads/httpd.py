@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from functools import partial
 from typing import TYPE_CHECKING
 
 from aiohttp import HttpVersion11, hdrs, web
 
 from podwire.emulator.runtime.stack_tls import TlsAccepting
+from podwire.emulator.runtime.usage import current_usage
 
 if TYPE_CHECKING:
     import asyncio
@@ -73,9 +75,19 @@ class _Protocol(web.RequestHandler):
         return self._error_page(request, status)
 
 
+def _counted(handler: Handler) -> Handler:
+    """From Python 3.12 on aiohttp makes its tasks past the loop, so nobody would count them."""
+
+    async def handle(request: web.BaseRequest) -> web.StreamResponse:
+        return await handler(request)
+
+    usage = current_usage()
+    return handler if usage is None else lambda request: usage.counting(handle(request))
+
+
 class _Server(web.Server):
     def __init__(self, handler: Handler, error_page: ErrorPage) -> None:
-        super().__init__(handler)
+        super().__init__(handler if sys.version_info < (3, 12) else _counted(handler))
         self._error_page = error_page
 
     def __call__(self) -> web.RequestHandler:

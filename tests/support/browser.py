@@ -215,3 +215,4 @@ async def browser(folder: Path) -> AsyncIterator[Page]:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
+        process._transport.close()  # its reporter of crashes may hold the pipe a while longer

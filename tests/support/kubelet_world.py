@@ -130,6 +130,11 @@ class FakeApi:
         queue: asyncio.Queue[dict[str, Any] | None] = asyncio.Queue()
         entry = (request.path.rpartition("/")[2], queue)
         self.watchers.append(entry)
+        # What was written since the list.
+        since = int(request.query.get("resourceVersion") or self.version)
+        for path, obj in self.objects.items():
+            if f"/{entry[0]}/" in path and int(obj["metadata"]["resourceVersion"]) > since:
+                queue.put_nowait({"type": "ADDED", "object": json.loads(json.dumps(obj))})
         try:
             while (event := await queue.get()) is not None:
                 await response.write(json.dumps(event).encode() + b"\n")
