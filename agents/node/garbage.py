@@ -7,6 +7,7 @@ a node that finds nothing looks less often, and once more when its work is done.
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import time
 from typing import TYPE_CHECKING, Final
@@ -70,9 +71,13 @@ def _collect_all() -> None:
 
 
 async def collect_when_idle(
-    collect: Callable[[], object] = _collect_all, used_s: Callable[[], float] = time.process_time
+    collect: Callable[[], object] = _collect_all,
+    used_s: Callable[[], float] = time.process_time,
+    *,
+    after_s: float = 0.0,
 ) -> None:
-    """Collect once after each time of work; returns only when cancelled."""
+    """Collect once after each time of work, from ``after_s`` on; returns only when cancelled."""
+    await asyncio.sleep(after_s)
     had_work, before_s = True, used_s()
     while True:
         await until_tick(PERIOD_S)

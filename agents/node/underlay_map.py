@@ -23,7 +23,7 @@ from podwire.etcd.client import Code, CompactedError, EtcdError
 
 if TYPE_CHECKING:
     import logging
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
     from contextlib import AbstractAsyncContextManager
 
     from podwire.etcd.client import EtcdClient
@@ -71,6 +71,16 @@ class UnderlayEntry:
         if not (0 < vxlan < 65536 and 0 < carrier < 65536 and 0 <= bgp < 65536):
             raise UsageError(f"underlay entry {value!r}: ports must be 1 to 65535")
         return entry
+
+
+# By their values: the entries of the cluster that this process, or its parent, has planned last.
+_expected: Final[dict[bytes, UnderlayEntry]] = {}
+
+
+def expect(entries: Iterable[UnderlayEntry]) -> None:
+    """Before a fork: nodes share these entries, and need not parse their values."""
+    _expected.clear()
+    _expected.update((entry.value(), entry) for entry in entries)
 
 
 def changes(
@@ -174,7 +184,7 @@ class UnderlayMap:
     def _parse_other(self, value: bytes) -> UnderlayEntry | None:
         """Parse another node's entry; return None for our own and for invalid ones."""
         try:
-            entry = UnderlayEntry.parse(value)
+            entry = _expected.get(value) or UnderlayEntry.parse(value)
         except UsageError as error:
             self._log.warning("ignored: %s", error)
             return None

@@ -7,6 +7,8 @@ import resource
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.cluster.immortal import HAS_IMMORTALS
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -14,7 +16,7 @@ if TYPE_CHECKING:
 SERVERS: Final = 4
 SERVERS_BYTES: Final = 150_000_000
 # What a node takes, and what each other node adds to it; see docs/figures.md.
-NODE_BYTES: Final = 14_700_000
+NODE_BYTES: Final = 7_500_000 if HAS_IMMORTALS else 14_700_000
 PEER_BYTES: Final = 4_400
 
 

@@ -24,7 +24,7 @@ from podwire.agents.node.boot import mac_of
 from podwire.agents.node.config import NodeConfig, Relay
 from podwire.agents.node.daemon import run_node
 from podwire.agents.node.garbage import collect_by_need, collect_when_idle
-from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.agents.node.underlay_map import UnderlayEntry, expect
 from podwire.emulator.addr import Prefix, format_ip, format_mac
 from podwire.emulator.cluster.control_plane_role import kubeconfig
 from podwire.emulator.cluster.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
@@ -70,6 +70,8 @@ UNRELATED: Final = (
 FEW_NODES: Final = 5
 # More nodes than this for each processor are a crowd.
 NODES_PER_PROCESSOR: Final = 8
+# A node is idle while the others start, each of which takes up to this long; the processors are not.
+START_OF_A_NODE_S: Final = 0.15
 # The nice value of a crowd's nodes: a tenth of the CPU weight of etcd and the control plane.
 NODE_NICENESS: Final = 10
 
@@ -160,6 +162,7 @@ def roles_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Role]:
     """The roles of a plan's nodes."""
     niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
     nodes = nodes_of(plan)
+    expect(nodes)
     return {
         node.spec.name: functools.partial(
             _run_node, node_config(plan, node, credentials, nodes), niceness
@@ -227,7 +230,8 @@ async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
     collect_by_need()
-    collecting = asyncio.create_task(collect_when_idle(), name="node.garbage")
+    after_s = len(config.nodes) * START_OF_A_NODE_S if env.gathers else 0.0
+    collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
     try:
         await run_node(config, env)
     finally:

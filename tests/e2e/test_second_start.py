@@ -81,9 +81,10 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
 
 
 @pytest.mark.skipif(not HAS_IMMORTALS, reason="needs Python 3.12")
-def test_a_node_with_a_pod_takes_less_than_8_mb(home: Path) -> None:
+def test_a_node_with_a_pod_takes_less_than_8_mb(home: Path, tmp_path: Path) -> None:
     podwire = Podwire(home, f"t{os.getpid()}")
-    podwire.env["XDG_CACHE_HOME"] = str(home / "cache")
+    podwire.env["XDG_CACHE_HOME"] = str(tmp_path)
+    podwire.env["PYTHONPATH"] = f"{tmp_path}:{podwire.env.get('PYTHONPATH', '')}"  # a new process
     node_with_a_pod(podwire)
     assert node_with_a_pod(podwire, FEW_NODES + 1) * 1024 < 8_000_000
 

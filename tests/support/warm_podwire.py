@@ -229,7 +229,8 @@ if __name__ == "__main__":
     shapes()
     roles.share_code(network := spec.load_spec("").network)
     order.move_code_together(order_file.OrderFile(network.name).order)
-    immortal.make_all_immortal()
+    if sys.version_info < (3, 14):  # there an order's recorder would no longer find the functions
+        immortal.make_all_immortal()
     gc.freeze()  # forks would copy what the collector looks at
     use_large_pages()
     gc.enable()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.capacity import Room, find_room, shortage
+from podwire.emulator.cluster.immortal import HAS_IMMORTALS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,8 +24,9 @@ def test_nothing_is_said_of_a_cluster_that_fits() -> None:
 
 
 def test_one_line_says_what_it_takes_and_what_there_is() -> None:
+    takes = "12.05" if HAS_IMMORTALS else "19.25"
     assert shortage(1000, Room(8_000_000_000, 512)) == (
-        "1000 nodes take about 19.25 GB of memory (8.00 GB are free) and 1004 processes "
+        f"1000 nodes take about {takes} GB of memory (8.00 GB are free) and 1004 processes "
         "(512 are allowed); starting all the same"
     )
 

@@ -7,6 +7,7 @@ import gc
 from typing import TYPE_CHECKING
 
 from podwire.agents.node import garbage
+from podwire.emulator.sim.loop import SimLoop
 
 if TYPE_CHECKING:
     import pytest
@@ -64,3 +65,16 @@ def test_a_node_that_finds_no_garbage_looks_less_often() -> None:
     for found in (0, 10, 0, 5000, 0, 0, 0, 0, 0, 0, 5000):
         thresholds("stop", {"collected": found})
     assert seen == [4, 4, 4, 4, 4, 4, 4, 16, 64, 64, 4]
+
+
+def test_nothing_is_collected_while_the_other_nodes_start() -> None:
+    async def first_collection() -> float:
+        loop = asyncio.get_running_loop()
+        began, collected = loop.time(), asyncio.Event()
+        task = loop.create_task(garbage.collect_when_idle(collected.set, lambda: 0, after_s=45))
+        await collected.wait()
+        task.cancel()
+        return loop.time() - began
+
+    with asyncio.Runner(loop_factory=SimLoop) as runner:
+        assert 45 < runner.run(first_collection()) <= 45 + garbage.PERIOD_S

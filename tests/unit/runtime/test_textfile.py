@@ -89,7 +89,7 @@ def test_a_file_without_an_end_is_refused() -> None:
         ("a: b\nc:\u00a0d\ne: f", "line 3, .*; line 2 has a no-break space"),
         (
             "a: !!timestamp 2024-99-99",
-            "a value is not what it looks like: month must be in 1..12; put it in",
+            "a value is not what it looks like: month must be in 1..12.*; put it in",
         ),
         ("[" * 600, "nested too deeply"),
     ],
