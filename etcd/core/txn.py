@@ -160,12 +160,17 @@ def range_response(store: Store, request: pb.RangeRequest, seen_revision: int) -
     more = 0 < limit < len(kvs)
     if more:
         kvs = kvs[:limit]
-    if request.keys_only:
-        messages = [kv_message(kv._replace(value=b"")) for kv in kvs]
-    else:
-        messages = [kv_message(kv) for kv in kvs]
     header = pb.ResponseHeader(revision=seen_revision)
-    return pb.RangeResponse(header=header, kvs=messages, more=more, count=found.total)
+    response = pb.RangeResponse(header=header, more=more, count=found.total)
+    # In place: a message of its own, and its copy, would take twice as long.
+    add, keys_only = response.kvs.add, request.keys_only
+    for kv in kvs:
+        message = add()
+        message.key, message.version, message.lease = kv.key, kv.version, kv.lease
+        message.create_revision, message.mod_revision = kv.create_revision, kv.mod_revision
+        if not keys_only:
+            message.value = kv.value
+    return response
 
 
 def _filtered(kvs: list[KeyValue], request: pb.RangeRequest) -> list[KeyValue]:
