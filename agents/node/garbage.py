@@ -77,7 +77,8 @@ async def collect_when_idle(
     after_s: float = 0.0,
 ) -> None:
     """Collect once after each time of work, from ``after_s`` on; returns only when cancelled."""
-    await asyncio.sleep(after_s)
+    if after_s:
+        await asyncio.sleep(after_s)
     had_work, before_s = True, used_s()
     while True:
         await until_tick(PERIOD_S)

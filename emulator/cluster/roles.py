@@ -70,7 +70,7 @@ UNRELATED: Final = (
 FEW_NODES: Final = 5
 # More nodes than this for each processor are a crowd.
 NODES_PER_PROCESSOR: Final = 8
-# A node is idle while the others start, each of which takes up to this long; the processors are not.
+# A ready node collects no garbage while the others start, each of which takes up to this long.
 START_OF_A_NODE_S: Final = 0.15
 # The nice value of a crowd's nodes: a tenth of the CPU weight of etcd and the control plane.
 NODE_NICENESS: Final = 10
