@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import statistics
 import sys
 import time
@@ -36,17 +38,23 @@ def prompt_s(version: Tree, nodes: int) -> float:
 
 
 def rows(ours: Tree, nodes: int, *, idle: bool = False) -> Iterator[Row]:
-    """The time includes asking each node for its routes."""
+    """The time ends with the prompt.  Then etcd is stopped, and each node must have all routes."""
     began_at = time.monotonic()
     with ours.cluster(nodes) as podwire:
         status = status_of(podwire)
-        asyncio.run(all_routes([node["control"] for node in status["nodes"]], began_at + WITHIN_S))
-        took_s = time.monotonic() - began_at
-        roles = Roles(status)
+        os.kill(status["etcd"]["pid"], signal.SIGSTOP)
+        try:
+            took_s = time.monotonic() - began_at
+            roles = Roles(status)
+            used = roles.used()
+            each = statistics.median(pss_kib(node["pid"]) for node in status["nodes"])
+            sockets = [node["control"] for node in status["nodes"]]
+            asyncio.run(all_routes(sockets, began_at + WITHIN_S))
+        finally:
+            os.kill(status["etcd"]["pid"], signal.SIGCONT)
         yield Row(f"{nodes:,} nodes, every route in every node", took_s, "s")
-        for role, used_s in roles.used().items():
+        for role, used_s in used.items():
             yield Row(f"… processor time of {role}", used_s, "s")
-        each = statistics.median(pss_kib(node["pid"]) for node in status["nodes"])
         yield Row("… memory (PSS) of a node", each * 1.024 / 1000, "MB")
         if idle:
             time.sleep(SETTLED_S)
