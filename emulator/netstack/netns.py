@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.addr import Prefix, format_ip
 from podwire.emulator.errors import UsageError
@@ -41,6 +41,13 @@ _ADDRESS_TYPES = {
 }
 
 
+class _Way(NamedTuple):
+    dst: int
+    generation: int
+    route: Route | None
+    source: int | None
+
+
 class NetNs:
     """A namespace; ``Kernel.netns_add`` makes it.
 
@@ -49,6 +56,7 @@ class NetNs:
 
     def __init__(self, kernel: Kernel, name: str) -> None:
         self.kernel = kernel
+        self._last_way = _Way(0, -1, None, None)
         self.name = name
         self.sysctl = Sysctl(kernel)
         # Only of reasons that occurred: most pods never drop anything.
@@ -267,10 +275,18 @@ class NetNs:
 
     def source_address(self, dst: int) -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""
-        route = self.route_output(dst)
-        if route is None or route.type in REFUSALS:
-            return None
-        return self.preferred_source(route, dst)
+        return self._way_to(dst).source
+
+    def _way_to(self, dst: int) -> _Way:
+        """What sockets ask for each datagram; the last answer holds until something changes."""
+        way = self._last_way
+        if way.dst != dst or way.generation != self.kernel.generation:
+            route = self.route_output(dst)
+            source = None
+            if route is not None and route.type not in REFUSALS:
+                source = self.preferred_source(route, dst)
+            way = self._last_way = _Way(dst, self.kernel.generation, route, source)
+        return way
 
     def route_refusal(self, dst: int) -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
@@ -300,7 +316,7 @@ class NetNs:
 
     def route_mtu(self, dst: int) -> int:
         """The MTU of the route to ``dst``, in bytes; 576 without a route."""
-        route = self.route_output(dst)
+        route = self._way_to(dst).route
         if route is None or not route.dev:
             return 576
         if route.type is RouteType.LOCAL:

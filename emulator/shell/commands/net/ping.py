@@ -339,7 +339,8 @@ class _Session:
 
     def _send(self, seq: int) -> None:
         self._stats.sent += 1
-        payload = bytes(index & 255 for index in range(self._options.size))
+        size = self._options.size
+        payload = (bytes(range(256)) * (size // 256 + 1))[:size]
         self._sent_at[seq] = self._ctx.clock.monotonic()
         self._sock.send(
             self._address,
