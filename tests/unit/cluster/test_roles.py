@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import types
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster import roles
@@ -27,8 +28,9 @@ async def test_a_node_gives_way_before_it_does_anything(monkeypatch: pytest.Monk
     monkeypatch.setattr(os, "nice", done.append)
     monkeypatch.setattr(roles, "run_node", run_node)
     monkeypatch.setattr(roles, "collect_by_need", lambda: None)
-    await roles._run_node("config", 10, "env")  # type: ignore[arg-type]
-    assert done == [10, ("config", "env")]
+    env = types.SimpleNamespace(gathers=False)
+    await roles._run_node("config", 10, env)  # type: ignore[arg-type]
+    assert done == [10, ("config", env)]
 
 
 def test_every_endpoint_of_etcd_has_an_emulated_address() -> None:
