@@ -159,7 +159,7 @@ def node_memory(bytecode: Path) -> None:
     Its own PSS has a share of what all processes have in common, which is the larger the fewer they
     are; it is no node's cost.
     """
-    sizes = (3, 10, 20)
+    sizes = (3, 20, 40)
     measured = [with_pods(nodes, bytecode) for nodes in sizes]
     for few, many in ((0, 1), (1, 2)):
         growth = (measured[many][1] - measured[few][1]) / (sizes[many] - sizes[few])

@@ -74,7 +74,7 @@ async def etcd() -> Row:
 
 
 def rows(ours: Tree) -> Iterator[Row]:
-    """All of them; the largest cluster takes 12 GB of memory, with Python 3.11 19 GB."""
+    """All of them; the largest cluster takes 10 GB of memory, with Python 3.11 19 GB."""
     yield small_start(ours)
     yield from bench_nodes.rows(ours, 100, idle=True)
     yield from bench_nodes.rows(ours, 300)
