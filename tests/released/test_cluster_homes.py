@@ -93,6 +93,9 @@ class Reopened:
             wait_until("etcd answers", lambda: self.works(self.reader.revisions))
             self.etcd = cluster_state(self.reader, self.stored("etcd.json")["revision"])
             roles.enter_context(run("controlplane", *shared))
+            # At the stored address another test may serve the same home.
+            kubeconfig = self.directory / "kubeconfig"
+            wait_until("a new kubeconfig", lambda: f"//{BLOCK}.0.101" in kubeconfig.read_text())
             wait_until("the API server answers", lambda: self.works(self.kubectl, "get", "nodes"))
             self.objects = objects(self.kubectl)
             for number, node in enumerate(NODES, 1):
