@@ -93,6 +93,8 @@ class Wardle:
         self.asked: list[tuple[str, list[tuple[str, str]], str]] = []
         self.is_broken = False
         self._revision = 1
+        # All events, by their revisions.
+        self._history: dict[int, Obj] = {}
         self._watchers: list[asyncio.Queue[Obj]] = []
 
     def application(self) -> web.Application:
@@ -142,6 +144,7 @@ class Wardle:
     def _changed(self, kind: str, obj: Obj) -> None:
         self._revision += 1
         obj["metadata"]["resourceVersion"] = str(self._revision)
+        self._history[self._revision] = {"type": kind, "object": json.loads(json.dumps(obj))}
         for queue in self._watchers:
             queue.put_nowait({"type": kind, "object": obj})
 
@@ -180,6 +183,10 @@ class Wardle:
         await response.prepare(request)
         queue: asyncio.Queue[Obj] = asyncio.Queue()
         self._watchers.append(queue)
+        # What has changed since the client's list.
+        since = int(request.query.get("resourceVersion") or 0) or self._revision
+        for revision in range(since + 1, self._revision + 1):
+            queue.put_nowait(self._history[revision])
         try:
             while True:
                 await response.write(json.dumps(await queue.get()).encode() + b"\n")
