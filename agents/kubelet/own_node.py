@@ -208,14 +208,14 @@ class OwnNode:
 
         def check() -> None:
             nonlocal timer
+            is_same = False
             try:
                 is_same = complaint_of(self._plugin) is None and self._config.annotations() == said
-            except Exception:  # it is raised again in the task
-                is_same = False
-            if is_same and self._role.clock.monotonic() < due_at:
-                timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
-            else:
-                self._look_at_node.set()
+            finally:  # after an error too: the task then meets it itself
+                if is_same and self._role.clock.monotonic() < due_at:
+                    timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
+                else:
+                    self._look_at_node.set()
 
         timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
         try:
