@@ -8,7 +8,8 @@ and returns ``None`` (go on) or a ``Drop``; nothing on this path raises or logs.
 from __future__ import annotations
 
 import enum
-from typing import TYPE_CHECKING, NamedTuple
+import struct
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from podwire.emulator.netstack.flow_cache.log import FlowLog
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
     from podwire.emulator.netstack.trace import Trace
 
 ICMP, IPIP, TCP, UDP = 1, 4, 6, 17
+# Version and length of the header, flags and offset, TTL, protocol, addresses; ports if it is short.
+_HEADER: Final = struct.Struct("!B5xHBB2xIIHH")
 
 
 class DropReason(enum.StrEnum):
@@ -118,6 +121,13 @@ class Packet:
     def replace(self, data: bytes) -> None:
         """Take new bytes and parse the fields again."""
         self.data = data
+        if len(data) >= _HEADER.size:
+            first, fragment, self.ttl, proto, self.src, self.dst, self.sport, self.dport = (
+                _HEADER.unpack_from(data)
+            )
+            if first == 0x45 and not fragment & 0x1FFF and (proto == TCP or proto == UDP):
+                self.header_len, self.proto = 20, proto
+                return
         header_len = (data[0] & 15) * 4
         self.header_len = header_len
         self.ttl = data[8]

@@ -24,20 +24,7 @@ class EchoEntry(FlowEntry):
 
     def run(self, payload: bytes, position: int, size: int, prefix: int, now: float) -> int:
         """Take the datagram at ``position``: pings do not come in bulk."""
-        datagram = payload[position : position + size]
-        data = datagram[prefix:]
-        if self._outer_in is not None:
-            data = self._outer_in.strip(datagram, len(datagram))
-        if (
-            not 0 < len(data) <= self._max_length
-            or data[2] << 8 | data[3] != len(data)
-            or int.from_bytes(data[:20], "big") % 0xFFFF
-            or not self._ready(now)
-            or not self._account(1, len(data), now)
-        ):
-            return 0
-        self._emit([self._prefix + self._rewrite(data)], 0)
-        return 1
+        return self._run_single(payload[position : position + size], prefix, now)
 
     def _rewrite(self, data: bytes) -> bytes:
         check = ((data[10] << 8 | data[11]) + self._ip_delta) % 0xFFFF

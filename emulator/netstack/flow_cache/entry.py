@@ -180,27 +180,25 @@ class FlowEntry:
 
     def _ready(self, now: float) -> bool:
         # A TCP connection that is no longer steady (a FIN has passed) has to see every segment.
-        return all(
-            connection.status == status
-            and now < connection.expire_at
-            and (connection.steady or connection.proto != TCP)
-            for connection, _, status, _ in self._connections
-        )
+        for connection, _, status, _ in self._connections:
+            if connection.status != status or now >= connection.expire_at:
+                return False
+            if not connection.steady and connection.proto == TCP:
+                return False
+        return True
 
     # -- batches ---------------------------------------------------------------------------------
 
     def run(self, payload: bytes, position: int, size: int, prefix: int, now: float) -> int:
-        """Take the datagrams of this flow from ``position`` on; returns how many were taken."""
-        if not self._ready(now):
-            return 0
+        """Take the datagrams of this flow from ``position`` on; returns how many were taken.
+
+        The first has the key of this entry.
+        """
         length = size - prefix
         count = (len(payload) - position) // size
-        if count == 0:
-            # The last datagram of a batch may be shorter than the others.
-            size = len(payload) - position
-            length = size - prefix
-            count = 1
-        if length > self._max_length:
+        if count < 2:
+            return self._run_single(payload[position : position + size], prefix, now)
+        if length > self._max_length or not self._ready(now):
             return 0
         batch = (
             payload if count * size == len(payload) else payload[position : position + count * size]
@@ -219,6 +217,23 @@ class FlowEntry:
             return 0
         self._emit(rewritten, len(self._prefix) + length)
         return done
+
+    def _run_single(self, datagram: bytes, prefix: int, now: float) -> int:
+        if self._outer_in is None:
+            data = datagram[prefix:]
+        else:
+            data = self._outer_in.strip(datagram, len(datagram))
+        length = len(data)
+        if (
+            not 0 < length <= self._max_length
+            or data[2] << 8 | data[3] != length
+            or int.from_bytes(data[:20], "big") % 0xFFFF
+            or not self._ready(now)
+            or not self._account(1, length, now)
+        ):
+            return 0
+        self._pass_on(self._rewrite(data), 0)
+        return 1
 
     def _structs_for(self, size: int, prefix: int) -> tuple[struct.Struct, struct.Struct]:
         structs = self._structs.get(size)
@@ -387,11 +402,14 @@ class FlowEntry:
             return False
         if not self._ready(now) or not self._account(1, length, now):
             return False
+        self._pass_on(self._rewrite(data), gso_size)
+        return True
+
+    def _pass_on(self, rewritten: bytes, gso_size: int) -> None:
         receiver = self._receiver
-        rewritten = self._rewrite(data)
         if not isinstance(receiver, Underlay):
             self._deliver(rewritten, gso_size)
-            return True
+            return
         if self._outer_out is None:
             payload = self._prefix + rewritten
         else:
@@ -404,4 +422,3 @@ class FlowEntry:
         if drop is not None:
             receiver.tx_dropped += 1
             receiver.ns.count_drop(drop, None)
-        return True

@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from typing import Final, NamedTuple
 
-from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.wire.checksum import checksum
 from podwire.emulator.wire.tcp import ACK, FIN, PSH, RST, SYN, URG, Options
 from podwire.emulator.wire.tcp import PROTO as TCP_PROTO
 
@@ -56,7 +56,7 @@ def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -
     A super-segment (``gso_size`` > 0) was checked piece by piece where it was put together, or
     never left this host: its checksum field means nothing, as with Linux's CHECKSUM_PARTIAL.
     """
-    end = int.from_bytes(data[2:4], "big") or len(data)
+    end = (data[2] << 8 | data[3]) or len(data)
     if end > len(data) or end - offset < 20:
         return None
     _, _, seq, ack, doff, flags, window, _, _ = _TCP.unpack_from(data, offset)
@@ -64,9 +64,7 @@ def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -
     start = offset + header
     if header < 20 or start > end:
         return None
-    if not gso_size and checksum(
-        data[offset:end], pseudo_header_sum(src, dst, TCP_PROTO, end - offset)
-    ):
+    if not gso_size and checksum(data[offset:end], src + dst + TCP_PROTO + end - offset):
         return None
     options = NO_OPTIONS if header == 20 else Options.parse(data[offset + 20 : start])
     return Segment(seq, ack, flags & 0x3F, window, data[start:end], options, gso_size)
@@ -81,29 +79,17 @@ def emit_packet(src: int, dst: int, sport: int, dport: int, ident: int, segment:
     tail = b"" if options is NO_OPTIONS else options.emit()
     length = 20 + len(tail) + len(payload)
     total = 20 + length
-    header_sum = (
-        0x4500
-        + total
-        + ident
-        + 0x4000
-        + (IP_TTL << 8 | TCP_PROTO)
-        + (src >> 16)
-        + (src & 0xFFFF)
-        + (dst >> 16)
-        + (dst & 0xFFFF)
-    )
+    # Numbers of 32 bits count as their halves would, for all sums are modulo 0xFFFF.
+    header_sum = 0x4500 + total + ident + 0x4000 + (IP_TTL << 8 | TCP_PROTO) + src + dst
     ip_checksum = (header_sum % 0xFFFF or 0xFFFF) ^ 0xFFFF
     doff = (5 + len(tail) // 4) << 4
     tcp_checksum = 0
     if not gso_size:
-        initial = (
-            pseudo_header_sum(src, dst, TCP_PROTO, length)
-            + (sport + dport + (seq >> 16) + (seq & 0xFFFF) + (ack >> 16) + (ack & 0xFFFF))
-            + ((doff << 8 | flags) + window)
-        )
+        pseudo = src + dst + TCP_PROTO + length
+        initial = pseudo + sport + dport + seq + ack + (doff << 8 | flags) + window
         tcp_checksum = checksum(tail + payload if tail else payload, initial)
     header = _IP_TCP.pack(
-        *(0x45, 0, total, ident, 0x4000, IP_TTL, TCP_PROTO, ip_checksum, src, dst),
-        *(sport, dport, seq, ack, doff, flags, window, tcp_checksum, 0),
-    )
+        0x45, 0, total, ident, 0x4000, IP_TTL, TCP_PROTO, ip_checksum, src, dst,
+        sport, dport, seq, ack, doff, flags, window, tcp_checksum, 0,
+    )  # fmt: skip
     return b"".join((header, tail, payload))

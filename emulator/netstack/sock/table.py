@@ -369,12 +369,10 @@ class SocketTable(LocalDelivery):
 
     def _flush(self, connection: TcpConnection, now: float) -> None:
         connection.queued_for_output = False
-        local, remote = connection.local, connection.remote
+        (src, sport), (dst, dport) = connection.local, connection.remote
         for segment in connection.segments_to_send(now=now):
             self._ident = (self._ident + 1) & 0xFFFF
-            packet = emit_packet(
-                *(local.ip, remote.ip, local.port, remote.port, self._ident, segment)
-            )
+            packet = emit_packet(src, dst, sport, dport, self._ident, segment)
             drop = self._ns.output(packet, gso_size=segment.gso_size)
             if drop is not None and (drop.icmp is not None or drop.mtu):
                 self._dropped(connection, segment, drop)

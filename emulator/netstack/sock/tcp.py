@@ -407,9 +407,9 @@ class TcpConnection:
             self.soft_error = 0
             if self.wants_write_space:
                 self.notify()
-            if snd.fin_acked:
+            if snd.fin_queued and snd.fin_acked:
                 self._fin_acked(now)
-        return self.connected
+        return self.state is not State.CLOSED
 
     def _fin_acked(self, now: float) -> None:
         state = self.state
@@ -584,9 +584,8 @@ class TcpConnection:
         if self._wants_probe:
             self._wants_probe = False
             out.append(self._ack_segment(self.snd.una - 1))  # old number: the peer must answer
-        for _ in range(max(self._acks_owed, int(self._ack_now))):
-            if self.state is not State.CLOSED:
-                out.append(self._ack_segment(self.snd.nxt))
+        if (self._ack_now or self._acks_owed) and state is not State.CLOSED:
+            out += [self._ack_segment(self.snd.nxt) for _ in range(self._acks_owed or 1)]
         self._clear_ack()
         return out
 

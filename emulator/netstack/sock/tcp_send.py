@@ -177,7 +177,7 @@ class Sender:
         Returns True if it acknowledged something new.
         """
         fresh = 0
-        if self.sack_ok:
+        if sack and self.sack_ok:
             for left, right in sack:
                 if self.una <= left < right <= self.nxt:
                     fresh += sum(b - a for a, b in self.sacked.add(left, right))
@@ -196,7 +196,7 @@ class Sender:
             self._advance(ack, now)
         elif duplicate and (fresh or not self.sack_ok):
             self._dupacks += 1
-        if self.flight and (fresh or duplicate):
+        if (fresh or duplicate) and self.flight:
             self._detect_loss()
         return advanced
 
@@ -311,17 +311,18 @@ class Sender:
     def poll(self, now: float) -> list[Piece]:
         """Return what may be sent now; arms the retransmission or persist timer."""
         pieces: list[Piece] = []
-        if self._sent_at is not None and self.una == self.nxt < self.last:
+        last = self.last
+        if self._sent_at is not None and self.una == self.nxt < last:
             if now - self._sent_at > self.rtt.rto():
                 self.cc.on_idle()
             self._sent_at = None
         if self.rexmit < self.lost_end or self._force_one:
             self._poll_lost(pieces)
-        if self.nxt < self.last:
-            self._poll_new(pieces, now)
+        if self.nxt < last:
+            self._poll_new(pieces, last, now)
         if pieces:
             self._sent_at = now
-        if self.rto_at is None and self.una < self.last:
+        if self.rto_at is None and self.una < last:
             # With nothing in flight this is the persist timer (zero or silly window).
             self.rto_at = now + self.rtt.rto()
         return pieces
@@ -348,9 +349,9 @@ class Sender:
             room -= size
         self._force_one = False
 
-    def _poll_new(self, pieces: list[Piece], now: float) -> None:
+    def _poll_new(self, pieces: list[Piece], last: int, now: float) -> None:
         mss = self.mss
-        end, last = self.end, self.last
+        end = last - self.fin_queued
         usable = self.una + self.window - self.nxt
         room = self.cc.cwnd - self.pipe()
         self._cwnd_limited = False
