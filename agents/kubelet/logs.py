@@ -65,7 +65,7 @@ class ContainerLog:
         self._file: BinaryIO | None = None
         self._size = 0
         self._dropped = 0
-        self._grown = asyncio.Event()
+        self._grown: asyncio.Event | None = None
         self._partial = {"stdout": b"", "stderr": b""}
         self.closed = False
 
@@ -110,8 +110,9 @@ class ContainerLog:
         except OSError:
             # Lose the lines: a full disk must not stop the container.
             pass
-        grown, self._grown = self._grown, asyncio.Event()
-        grown.set()
+        if self._grown is not None:
+            self._grown.set()
+            self._grown = None
 
     def _rotate(self) -> None:
         assert self._file is not None
@@ -135,10 +136,13 @@ class ContainerLog:
             self._file.close()
             self._file = None
         self.closed = True
-        self._grown.set()
+        if self._grown is not None:
+            self._grown.set()
 
     def mark(self) -> asyncio.Event:
-        """An event set by the next write."""
+        """An event set by the next write, or by the end."""
+        if self._grown is None:
+            self._grown = asyncio.Event()
         return self._grown
 
     @property

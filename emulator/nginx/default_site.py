@@ -16,12 +16,14 @@ from aiohttp import web
 
 from podwire.emulator.nginx.pages import TITLES, error_body, error_time
 from podwire.emulator.workloads.httpd import peer_of
+from podwire.emulator.workloads.plain_gets import MAX_BODY_BYTES
 from podwire.emulator.workloads.web_site import PART_BYTES, byte_range, log_time, path_of, type_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from podwire.emulator.workloads.context import ContainerContext
+    from podwire.emulator.workloads.plain_gets import PlainGet
 
 DOCUMENT_ROOT: Final = "/usr/share/nginx/html"
 
@@ -40,6 +42,36 @@ class DefaultSite:
         response = self._page(request, 400) if path is None else self._answer(request, path)
         self._log(request, response)
         return response
+
+    def answer_plain(self, request: PlainGet, client: str) -> bytes | None:
+        """The response that ``handle`` would give, if that is a small file."""
+        path = path_of(request.target)
+        if path is None:
+            return None
+        files = self._ctx.files
+        target = f"{DOCUMENT_ROOT}{path}index.html" if path[-1] == "/" else DOCUMENT_ROOT + path
+        try:
+            body = files.read_part(target, 0, MAX_BODY_BYTES + 1)
+            modified = int(files.mtime(target))
+        except OSError:
+            return None
+        size = len(body)
+        if size > MAX_BODY_BYTES:
+            return None
+        line = f"GET {request.target} {request.version}"
+        self._log_access(client, line, 200, size, request.headers)
+        head = (
+            f"{request.version} 200 OK\r\n"
+            f"Server: nginx/{self._version}\r\n"
+            f"Date: {_http_date(int(self._ctx.clock.time()))}\r\n"
+            f"Content-Type: {type_of(target)}\r\n"
+            f"Content-Length: {size}\r\n"
+            f"Last-Modified: {_http_date(modified)}\r\n"
+            f"Connection: {'keep-alive' if request.keep_alive else 'close'}\r\n"
+            f"ETag: {_etag(modified, size)}\r\n"
+            "Accept-Ranges: bytes\r\n\r\n"
+        )
+        return head.encode() + body
 
     def _answer(self, request: web.BaseRequest, path: str) -> web.Response:
         if request.method not in ("GET", "HEAD", "POST"):
@@ -67,7 +99,7 @@ class DefaultSite:
     def _file(self, request: web.BaseRequest, target: str) -> web.Response:
         size, modified = self._ctx.files.size(target), self._ctx.files.mtime(target)
         kind = type_of(target)
-        etag = f'"{int(modified):x}-{size:x}"'
+        etag = _etag(int(modified), size)
         since = request.headers.get("If-Modified-Since", "")
         last_modified = _http_date(int(modified))
         tail = {"Last-Modified": last_modified, "Connection": self._connection(request)}
@@ -130,10 +162,14 @@ class DefaultSite:
     def _log(self, request: web.BaseRequest, response: web.Response) -> None:
         without_body = response.body is None or request.method == "HEAD"
         sent = 0 if without_body else int(response.headers.get("Content-Length", 0))
-        headers = request.headers
+        line = _request_line(request)
+        self._log_access(peer_of(request)[0], line, response.status, sent, request.headers)
+
+    def _log_access(
+        self, client: str, line: str, status: int, sent: int, headers: Mapping[str, str]
+    ) -> None:
         self._ctx.print(
-            f"{peer_of(request)[0]} - - [{log_time(self._ctx.clock.time())}] "
-            f'"{_request_line(request)}" {response.status} {sent} '
+            f'{client} - - [{log_time(self._ctx.clock.time())}] "{line}" {status} {sent} '
             f'"{headers.get("Referer", "-")}" "{headers.get("User-Agent", "-")}" '
             f'"{headers.get("X-Forwarded-For", "-")}"'
         )
@@ -145,6 +181,10 @@ class DefaultSite:
             f'server: localhost, request: "{_request_line(request)}", '
             f'host: "{request.headers.get("Host", "")}"'
         )
+
+
+def _etag(modified: int, size: int) -> str:
+    return f'"{modified:x}-{size:x}"'
 
 
 def _request_line(request: web.BaseRequest) -> str:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.nginx.configured import ConfiguredSite
     from podwire.emulator.workloads.context import ContainerContext, Files, Program
+    from podwire.emulator.workloads.plain_gets import PlainGet
 
 COMMAND: Final = ("nginx", "-g", "daemon off;")
 CONFIG: Final = "/etc/nginx/nginx.conf"
@@ -56,7 +57,11 @@ class Master:
         self._config = config
         self._extra = extra
         self._site: DefaultSite | ConfiguredSite = DefaultSite(ctx, version)
-        self._service = HttpService(ctx.network, self._handle, self._error_page)
+        self._service = HttpService(ctx.network, self._handle, self._error_page, plain=self._plain)
+
+    def _plain(self, request: PlainGet, client: str) -> bytes | None:
+        site = self._site
+        return site.answer_plain(request, client) if isinstance(site, DefaultSite) else None
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         return await self._site.handle(request)

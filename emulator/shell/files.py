@@ -34,6 +34,8 @@ DEVICES: Final[Mapping[str, Callable[[int], bytes]]] = {
 
 def normalize(path: str) -> str:
     """The absolute path without ``.`` and ``..``."""
+    if path[:1] == "/" != path[-1] and "/." not in path and "//" not in path and "\0" not in path:
+        return path
     clean = posixpath.normpath("/" + path)
     return "/" + clean.lstrip("/")
 
@@ -149,12 +151,11 @@ class MemoryFiles:
     def _find(self, path: str) -> tuple[MemoryFiles, str, bool]:
         """The mounted file system of a path, the path in it, and whether it is read-only."""
         name = normalize(path)
-        best = max(
-            (each for each in self._mounts if name == each or name.startswith(each + "/")),
-            key=len,
-            default=None,
-        )
-        if best is None:
+        best = ""
+        for each in self._mounts:
+            if name.startswith(each) and name[len(each) : len(each) + 1] in ("", "/"):
+                best = max(best, each)
+        if not best:
             return self._opened(), name, self._is_protected(name)
         volume, base, read_only = self._mounts[best]
         return volume._opened(), normalize(f"{base}/{name[len(best) :]}"), read_only

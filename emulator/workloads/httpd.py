@@ -10,6 +10,7 @@ from aiohttp import HttpVersion11, hdrs, web
 
 from podwire.emulator.runtime.stack_tls import TlsAccepting
 from podwire.emulator.runtime.usage import current_usage
+from podwire.emulator.workloads.plain_gets import PlainGets
 
 if TYPE_CHECKING:
     import asyncio
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.runtime.stack import StackNetwork
     from podwire.emulator.workloads.context import ContainerContext
+    from podwire.emulator.workloads.plain_gets import PlainGet
 
     Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
     ErrorPage = Callable[[web.BaseRequest, int], web.StreamResponse]
@@ -119,7 +121,7 @@ class Response(web.Response):
 class HttpService:
     """A server whose addresses can change while it runs."""
 
-    __slots__ = ("_listeners", "_network", "_secure", "_server", "_tls")
+    __slots__ = ("_listeners", "_network", "_plain", "_secure", "_server", "_tls")
 
     def __init__(
         self,
@@ -128,9 +130,12 @@ class HttpService:
         error_page: ErrorPage = plain_error,
         *,
         tls: ssl.SSLContext | None = None,
+        plain: Callable[[PlainGet, str], bytes | None] | None = None,
     ) -> None:
+        """``plain`` may answer before ``handler`` is asked, as that would: see ``PlainGets``."""
         self._network = network
         self._server = _Server(handler, error_page)
+        self._plain = plain and PlainGets(plain, self._server, KEEPALIVE_S)
         self._tls = tls
         self._listeners: dict[tuple[str, int], asyncio.AbstractServer] = {}
         # Which of them speak TLS.
@@ -170,13 +175,15 @@ class HttpService:
 
     def _factory(self, tls: ssl.SSLContext | None) -> Callable[[], asyncio.Protocol]:
         if tls is None:
-            return self._server
+            return self._plain or self._server
         return partial(TlsAccepting, self._server, tls, self._network.loop)
 
     async def close(self) -> None:
         """Stop listening; open connections have SHUTDOWN_S to finish."""
         for listener in self._listeners.values():
             listener.close()
+        if self._plain is not None:
+            self._plain.close()
         await self._server.shutdown(SHUTDOWN_S)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import functools
 import posixpath
 import re
 from typing import Final
@@ -32,6 +33,11 @@ _TYPES: Final = {
 
 def log_time(unix_s: float) -> str:
     """``22/Nov/2026:02:51:32 +0000``."""
+    return _log_second(int(unix_s))
+
+
+@functools.lru_cache(maxsize=1)
+def _log_second(unix_s: int) -> str:
     moment = datetime.datetime.fromtimestamp(unix_s, datetime.UTC)
     return f"{moment:%d}/{MONTHS[moment.month - 1]}/{moment:%Y:%H:%M:%S} +0000"
 
@@ -42,6 +48,8 @@ def path_of(target: str) -> str | None:
     if not path.startswith("/"):
         # RFC 9112 section 3.2.2: the absolute form also has scheme and host.
         path = "/" + path.partition("://")[2].partition("/")[2]
+    if "%" not in path and "/." not in path and "//" not in path:
+        return path
     depth = 0
     for part in (path := unquote(path)).split("/"):
         depth += {"": 0, ".": 0, "..": -1}.get(part, 1)

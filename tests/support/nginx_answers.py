@@ -32,6 +32,7 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.images.table import default_registry
 from podwire.emulator.netstack.kernel import Kernel
 from podwire.emulator.nginx.image_files import DEFAULT_FILES
 from podwire.emulator.nginx.programs import container_program
@@ -355,6 +356,21 @@ class OwnServer(Server):
         """Give the loop back."""
         self._loop.close()
         asyncio.set_event_loop(None)
+
+
+class Pod(OwnServer):
+    """A container of the nginx image with other files and variables."""
+
+    def run(self, files: Mapping[str, str], env: Mapping[str, str] | None = None) -> None:
+        pulled = default_registry().resolve("nginx").image
+        self.files = MemoryFiles(self._clock.time, files=pulled.files)
+        for path, text in files.items():
+            parts = path.split("/")
+            for end in range(2, len(parts)):
+                if not self.files.is_dir(folder := "/".join(parts[:end])):
+                    self.files.make_dir(folder)
+            self.files.write(path, text.encode())
+        self._run = self._start(self.files, pulled.cmd, {**pulled.env, **(env or {})})
 
 
 def main() -> None:

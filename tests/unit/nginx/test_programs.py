@@ -10,16 +10,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.images.table import default_registry
 from podwire.emulator.nginx.core.build import load
 from podwire.emulator.nginx.core.syntax import ConfigError
 from podwire.emulator.nginx.core.upstream import Peer, Upstream
 from podwire.emulator.nginx.core.uri import escaped, split_target
 from podwire.emulator.shell.files import MemoryFiles
-from tests.support.nginx_answers import OwnServer, request_bytes
+from tests.support.nginx_answers import Pod, request_bytes
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
 
 REQUESTS = [
     "80 GET /",
@@ -33,21 +32,6 @@ REQUESTS = [
     "80 GET / [User-Agent: me] [Referer: http://a/]",
     "80 GET / [If-Modified-Since: Tue, 28 May 2024 13:22:30 GMT]",
 ]
-
-
-class Pod(OwnServer):
-    """A container of the nginx image with other files and variables."""
-
-    def run(self, files: Mapping[str, str], env: Mapping[str, str] | None = None) -> None:
-        pulled = default_registry().resolve("nginx").image
-        self.files = MemoryFiles(self._clock.time, files=pulled.files)
-        for path, text in files.items():
-            parts = path.split("/")
-            for end in range(2, len(parts)):
-                if not self.files.is_dir(folder := "/".join(parts[:end])):
-                    self.files.make_dir(folder)
-            self.files.write(path, text.encode())
-        self._run = self._start(self.files, pulled.cmd, {**pulled.env, **(env or {})})
 
 
 @pytest.fixture
