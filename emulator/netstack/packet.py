@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.emulator.netstack.trace import Trace
 
 ICMP, IPIP, TCP, UDP = 1, 4, 6, 17
-# Version and length of the header, flags and offset, TTL, protocol, addresses; ports if it is short.
+# Of a packet without options: first byte, flags and offset, TTL, protocol, addresses, ports.
 _HEADER: Final = struct.Struct("!B5xHBB2xIIHH")
 
 
@@ -125,7 +125,7 @@ class Packet:
             first, fragment, self.ttl, proto, self.src, self.dst, self.sport, self.dport = (
                 _HEADER.unpack_from(data)
             )
-            if first == 0x45 and not fragment & 0x1FFF and (proto == TCP or proto == UDP):
+            if first == 0x45 and not fragment & 0x1FFF and proto in (TCP, UDP):
                 self.header_len, self.proto = 20, proto
                 return
         header_len = (data[0] & 15) * 4
