@@ -61,7 +61,7 @@ sys.addaudithook(_refuse_processes)
 def pytest_configure(config: pytest.Config) -> None:
     """Prepare the run.
 
-    In a quick one Hypothesis does not read the source of every module for constants to try: that
+    In a short one Hypothesis does not read the source of every module for constants to try: that
     takes longer than most of the examples, and another module would mean other examples.
     """
     for library in Path(__file__).parents[1].glob("emulator/[nw]*/**/*.so"):
@@ -70,7 +70,7 @@ def pytest_configure(config: pytest.Config) -> None:
             raise pytest.UsageError(
                 f"{source} is newer than its library: make compiled, or make pure"
             )
-    if config.getoption("--hypothesis-profile", None) == "quick":
+    if config.getoption("--hypothesis-profile", None) in ("quick", "brief"):
         providers._get_local_constants = lambda: providers._local_constants
 
 
@@ -89,8 +89,9 @@ def pytest_collection() -> Iterator[None]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Put examples and e2e, which wait, before what computes."""
-    items.sort(key=lambda item: item.nodeid.partition("::")[0])
+    """Put what waits for processes before what computes, so that no run ends with waiting."""
+    computes = tuple(f"tests/{room}/" for room in ONE_PROCESS)
+    items.sort(key=lambda item: (item.nodeid.startswith(computes), item.nodeid.partition("::")[0]))
 
 
 @pytest.hookimpl(wrapper=True)
