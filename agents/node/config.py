@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from podwire.emulator.addr import parse_ip
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
@@ -139,7 +138,7 @@ class NodeConfig:
     @property
     def shared_relays(self) -> tuple[Relay, ...]:
         """The servers that run on another machine of the cluster, at its address."""
-        others = {parse_ip(entry.ip) for entry in (*self.nodes, *self.machines)} - {self.ip}
+        others = {entry.ip_number for entry in (*self.nodes, *self.machines)} - {self.ip}
         return tuple(relay for relay in self.relays if relay.ip in others)
 
     @property

@@ -59,9 +59,11 @@ class Thresholds:
 _THRESHOLDS: Final = Thresholds()
 
 
-def collect_by_need() -> None:
-    """From now on."""
+def collect_by_need(*, in_crowd: bool = False) -> None:
+    """From now on.  What a node ``in_crowd`` makes at first is for the others, and stays."""
     _THRESHOLDS.begin_anew()
+    if in_crowd:
+        gc.set_threshold(MOST_OBJECTS, 0, 0)
     gc.callbacks.append(_THRESHOLDS)
 
 

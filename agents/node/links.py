@@ -43,7 +43,7 @@ class Links:
         self._outside = outside
         self._machines = {relay.ip: relay.name for relay in config.relays}
         machines = (*config.nodes, *config.machines)
-        self._machines |= {parse_ip(node.ip): node.name for node in machines}
+        self._machines |= {node.ip_number: node.name for node in machines}
         # Between machines, and between pods.
         self._cuts: tuple[Cut, ...] = ()
         self._pod_cuts: tuple[Cut, ...] = ()

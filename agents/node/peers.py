@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.boot import mac_of
-from podwire.emulator.addr import format_ip, parse_ip, parse_mac
+from podwire.emulator.addr import format_ip
 from podwire.emulator.errors import UsageError
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class Peers:
         for entry in removed:
             self._left.add(entry.name)
             self._env.log_event("node left", f"{entry.name} ({entry.ip})")
-            self._driver.del_peer(parse_ip(entry.ip))
+            self._driver.del_peer(entry.ip_number)
         self._links.add_nodes(up)
         for entry in up:
             if entry.name in self._left:
@@ -52,11 +52,11 @@ class Peers:
                 self._env.log_event("node is back", f"{entry.name} ({entry.ip})")
             try:
                 self._driver.set_peer(
-                    parse_ip(entry.ip),
+                    entry.ip_number,
                     entry.underlay,
                     entry.vxlan_port,
                     entry.carrier_port,
-                    mac=parse_mac(entry.mac),
+                    mac=entry.mac_bytes,
                 )
             except UsageError as error:
                 self._env.log.error("peer %s ignored: %s", entry.name, error)

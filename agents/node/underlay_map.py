@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Final
@@ -39,7 +40,7 @@ RETRY_S: Final = 0.5
 MAX_LOGGED_BYTES: Final = 200
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class UnderlayEntry:
     """One node's addresses, as text like in the JSON."""
 
@@ -52,6 +53,16 @@ class UnderlayEntry:
     # Port of its BGP speaker; 0 if it has none.
     bgp_port: int = 0
 
+    @functools.cached_property
+    def ip_number(self) -> int:
+        """``ip``, parsed; UsageError if it is invalid."""
+        return parse_ip(self.ip)
+
+    @functools.cached_property
+    def mac_bytes(self) -> bytes:
+        """``mac``, parsed; UsageError if it is invalid."""
+        return parse_mac(self.mac)
+
     def value(self) -> bytes:
         return json.dumps(asdict(self), separators=(",", ":")).encode()
 
@@ -60,9 +71,7 @@ class UnderlayEntry:
         """Parse a value; UsageError if it is invalid."""
         try:
             entry = cls(**orjson.loads(value))
-            parse_ip(entry.ip)
-            parse_ip(entry.underlay)
-            parse_mac(entry.mac)
+            _ = entry.ip_number, entry.mac_bytes, parse_ip(entry.underlay)
             vxlan, carrier, bgp = entry.vxlan_port, entry.carrier_port, entry.bgp_port
             if not type(vxlan) is type(carrier) is type(bgp) is int:
                 raise ValueError("ports must be numbers")
@@ -80,7 +89,9 @@ _expected: Final[dict[bytes, UnderlayEntry]] = {}
 def expect(entries: Iterable[UnderlayEntry]) -> None:
     """Before a fork: nodes share these entries, and need not parse their values."""
     _expected.clear()
-    _expected.update((entry.value(), entry) for entry in entries)
+    for entry in entries:
+        _ = entry.ip_number, entry.mac_bytes
+        _expected[entry.value()] = entry
 
 
 def changes(

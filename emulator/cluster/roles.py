@@ -229,7 +229,7 @@ async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
         # It does not take the processor from a server that wakes it.
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    collect_by_need()
+    collect_by_need(in_crowd=env.gathers)
     after_s = len(config.nodes) * START_OF_A_NODE_S if env.gathers else 0.0
     collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
     try:

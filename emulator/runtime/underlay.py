@@ -306,15 +306,18 @@ class UnderlayDriver:
         be any, so the host must tell them apart.
         """
         peer = Peer(ip, (host, vxlan_port), (host, carrier_port))
-        for origin in self._origins_of(peer):
+        origins = self._origins_of(peer)
+        for origin in origins:
             known = self._origins.get(origin)
             if known is not None and known != ip:
                 raise UsageError(
                     f"underlay host {host} already belongs to {format_ip(known)}, "
                     f"not to {format_ip(ip)}: every node needs an underlay address of its own"
                 )
-        self.del_peer(ip)
-        self._origins.update(dict.fromkeys(self._origins_of(peer), ip))
+        if ip in self._peers:
+            self.del_peer(ip)
+        for origin in origins:
+            self._origins[origin] = ip
         self._peers[ip] = peer
         if mac is not None:
             self._device.peer_set(ip, mac)
