@@ -254,6 +254,9 @@ class NodeNetwork:
     # ("tcp" or "udp", port) of the network's servers that programs on the host can reach at the
     # node's real address, like NodePorts.
     host_ports: Sequence[tuple[str, int]] = ()
+    # For a network that ``can_gather`` and whose nodes then connect to each other: ``podwire up``
+    # waits until it is set.
+    connected: asyncio.Event | None = None
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run the daemons until cancelled."""

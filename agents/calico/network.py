@@ -56,6 +56,7 @@ class Calico(Network):
 
     name: ClassVar[str] = "calico"
     default_pod_cidr: ClassVar[str] = "192.168.0.0/16"
+    can_gather: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "BGP tells routers apart by their addresses"
     etcd_prefix: ClassVar[str] = "/calico/ipam"
     # felix marks its own rules with a hash in a comment.
@@ -130,7 +131,7 @@ class Calico(Network):
         """Compute once what is the same on every node."""
         from podwire.agents.calico.parts.node import warm_up
 
-        warm_up()
+        warm_up(self)
 
     def node(self, machine: Machine) -> NodeNetwork:
         """What runs in the calico-node pod, and the CNI plugin."""

@@ -2,8 +2,8 @@
 
 It serves ``status``, ``exec``, ``use_socket``, ``join``, ``read_cuts``, ``crash``,
 ``reset_connections``, ``give_back``, ``reaches``, ``until_applied``, ``all_are_there``,
-``capture``, ``netns``, ``probe_plan``, ``trace_arm``, ``probe`` and ``trace_collect`` on its
-control socket.
+``until_connected``, ``capture``, ``netns``, ``probe_plan``, ``trace_arm``, ``probe`` and
+``trace_collect`` on its control socket.
 """
 
 from __future__ import annotations
@@ -144,7 +144,8 @@ class _Node:
                 "know_nodes": self._know_nodes,
                 "forget_node": self._forget_node,
                 "until_applied": self._until_applied,
-                "all_are_there": lambda call: self._gathering.end(),
+                "all_are_there": self._all_are_there,
+                "until_connected": self._until_connected,
                 **observer.handlers(),
             },
             env.log,
@@ -419,6 +420,15 @@ class _Node:
         versions = call.param("resource_version", int), call.param("service_version", int, 0)
         await self._applied.until(*versions)
         return self._applied_at
+
+    async def _all_are_there(self, call: Call) -> bool:
+        """Read the other nodes; True if that is not all, and ``until_connected`` is to follow."""
+        await self._gathering.end()
+        return self._pods is not None and self._pods.connected is not None
+
+    async def _until_connected(self, call: Call) -> None:
+        if self._pods is not None and self._pods.connected is not None:
+            await self._pods.connected.wait()
 
     async def _read_cuts(self, call: Call) -> None:
         self._links.read()

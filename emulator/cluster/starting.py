@@ -15,7 +15,7 @@ from podwire.emulator.errors import PodwireError
 from podwire.emulator.runtime.control import ControlClient
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.cluster.plan import ClusterPlan
     from podwire.emulator.cluster.role_state import RoleState
@@ -118,25 +118,35 @@ class Start:
 
     async def _introduce(self) -> None:
         """Tell each node that all are there; returns when they have their routes."""
-        waiting = iter([state for state in self._roles.values() if state.gathers])
-        tellers = [
-            asyncio.create_task(self._tell(waiting), name="start.introduce") for _ in range(AT_ONCE)
-        ]
-        try:
-            await self._until(lambda: not self._alone())
-        finally:
-            for teller in tellers:
-                teller.cancel()
+        # Nodes can connect only when both ends have been told.
+        connecting = await self._ask_all(self._alone(), "all_are_there")
+        await self._ask_all(connecting, "until_connected")
 
-    async def _tell(self, waiting: Iterator[RoleState]) -> None:
-        for state in waiting:
-            # One that has crashed reads the others when it starts again.
-            with contextlib.suppress(PodwireError, OSError):
-                async with self._control(state.role) as node:
-                    await node.call("all_are_there")
-            state.gathers = False
-            self.got_further(f"routes of {state.role}")
-            self._wake()
+    async def _ask_all(self, names: Sequence[str], method: str) -> list[str]:
+        """Call some at a time; returns those that have answered that they are not done."""
+        waiting, unanswered, not_done = iter(names), set(names), list[str]()
+
+        async def ask() -> None:
+            for name in waiting:
+                answer = None
+                # One that has crashed reads the others when it starts again.
+                with contextlib.suppress(PodwireError, OSError):
+                    async with self._control(name) as node:
+                        answer = await node.call(method)
+                if answer:
+                    not_done.append(name)
+                elif name in self._roles:
+                    self._roles[name].gathers = False
+                unanswered.remove(name)
+                self.got_further(f"{method} of {name}")
+                self._wake()
+
+        tasks = [asyncio.create_task(ask(), name="start.introduce") for _ in range(AT_ONCE)]
+        try:
+            return not_done if await self._until(lambda: not unanswered) else []
+        finally:
+            for task in tasks:
+                task.cancel()
 
     def _control(self, role: str) -> ControlClient:
         return ControlClient(str(self._plan.socket(role)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 from typing import TYPE_CHECKING
@@ -31,5 +32,30 @@ def test_a_crowd_has_every_route_and_a_node_that_starts_again_waits_for_nobody(h
         os.kill(podwire.status()["nodes"][0]["pid"], signal.SIGKILL)
         wait_for("it is back", lambda: podwire.status()["nodes"][0]["restarts"] == 1)
         wait_for("it has its routes", lambda: routes("node-0") == NODES - 1)
+    finally:
+        podwire.podwire("down")
+
+
+def test_a_crowd_of_calico_has_all_sessions_and_follows_what_comes_later(home: Path) -> None:
+    podwire = Podwire(home, f"cc{os.getpid()}")
+    podwire.podwire("up", f"--nodes={NODES}", "--network=calico", "--detach", "--with-parent")
+    try:
+        # While all are stopped but the one that is asked, no session can come up.
+        nodes = podwire.status()["nodes"]
+        with contextlib.ExitStack() as stack:
+            for node in nodes[:-1]:
+                os.kill(node["pid"], signal.SIGSTOP)
+                stack.callback(os.kill, node["pid"], signal.SIGCONT)
+            sessions = podwire.node(nodes[-1]["name"], "birdc", "show", "protocols").out
+        assert sessions.count("Established") == NODES - 1
+        hosts = podwire.node("node-0", "ipset", "list", "cali40all-hosts-net").out
+        assert all(node["ip"] in hosts for node in nodes)
+
+        podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+        podwire.kubectl("run", "web", "--image=nginx")
+        podwire.kubectl("wait", "--for=condition=Ready", "pod/web")
+        curl = ("curl", "-sm1", podwire.get("pod", "web")["status"]["podIP"])
+        for name in ("node-0", nodes[-1]["name"]):
+            wait_for("it answers", lambda n=name: podwire.node(n, *curl, check=False).code == 0)
     finally:
         podwire.podwire("down")

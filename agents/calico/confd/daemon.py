@@ -127,7 +127,6 @@ class _Confd:
         prefixes = prefixes_of(config.node_name)
         self._runs_mirror = mirror is None
         self._mirror = mirror or Mirror(datastore, prefixes, None, env.log)
-        self._mirror.subscribe(prefixes, self._resources_changed)
         self._configs = SpeakerConfigs(config.timers, config.recovery_wait_s)
         self._reader = StateReader()
         self._sent: SpeakerConfig | None = None
@@ -149,6 +148,7 @@ class _Confd:
         self._confirmed: dict[str, Affinity] = {}
         # Those whose block names this node, too.
         self._verified: dict[str, Affinity] = {}
+        self._mirror.subscribe(prefixes, self._resources_changed)
 
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         """Ignore changes that do not concern BGP, such as a node's new tunnel address."""

@@ -62,10 +62,12 @@ class NodeBird:
         if machine.links is not None:
             machine.links.on_change.append(self._links_changed)
         self._speaker_config: SpeakerConfig | None = None
-        self._configured = asyncio.Event()
+        self.configured = asyncio.Event()
         # Set with every configuration, as the port to listen on may have changed.
         self._reconfigured = asyncio.Event()
         self._established = asyncio.Event()
+        # Set when bird is ready for the first time.
+        self.has_peers = asyncio.Event()
         # Opened before other nodes know of this one, and passed to the first run of bird.
         self._listener: socket.socket | None = self._listen()
         self._by_ip: dict[int, tuple[str, int]] = {}
@@ -99,14 +101,14 @@ class NodeBird:
     def configure(self, config: SpeakerConfig) -> None:
         """Take the configuration that confd computed."""
         self._speaker_config = config
-        self._configured.set()
+        self.configured.set()
         self._reconfigured.set()
         if self._control is not None:
             self._control.configure(self._speaker_config)
 
     async def run(self, env: RoleEnv) -> None:
         """Run until cancelled, from the first configuration on."""
-        await self._configured.wait()
+        await self.configured.wait()
         recover = False
         while True:
             await self._run_once(env, recover=recover)
@@ -275,6 +277,7 @@ class NodeBird:
             late = filter(_is_awaited, speaker.peers.values())
             names = ", ".join(peer.config.name for peer in late)
             env.log.warning("BGP not established with %s", names)
+        self.has_peers.set()
         env.ready("bird speaks BGP")
 
     # -- neighbours --------------------------------------------------------------------------------
@@ -317,10 +320,10 @@ class NodeBird:
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """Update the real addresses at which the other nodes' BGP speakers listen."""
         for entry in gone:
-            self._by_ip.pop(parse_ip(entry.ip), None)
+            self._by_ip.pop(entry.ip_number, None)
             self._by_host.pop(entry.underlay, None)
         for entry in up:
-            ip = parse_ip(entry.ip)
+            ip = entry.ip_number
             self._by_ip[ip] = (entry.underlay, entry.bgp_port or self._settings.bgp_port)
             self._by_host[entry.underlay] = ip
             self._names[ip] = entry.name

@@ -17,7 +17,11 @@ from podwire.agents.bird.ctl.client import client_command
 from podwire.agents.calico.cni.plugin import CalicoCni
 from podwire.agents.calico.confd.core.state import DEFAULT_AS
 from podwire.agents.calico.confd.daemon import ConfdConfig, prefixes_of, run_confd
+from podwire.agents.calico.felix.core.compute import compute
+from podwire.agents.calico.felix.core.model import Pool, State
 from podwire.agents.calico.felix.core.reading import PREFIXES as FELIX_PREFIXES
+from podwire.agents.calico.felix.core.reading import prefixes_alone
+from podwire.agents.calico.felix.core.tables import whole_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core import gorand
 from podwire.agents.calico.ipam.ipam import Ipam
@@ -37,6 +41,7 @@ from podwire.emulator.addr import format_ip
 from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kubeclient.resource import NAMESPACES, PODS
 from podwire.emulator.kubeclient.rest import RestClient
+from podwire.emulator.netstack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.runtime.notices import API_SERVER, level_of
 from podwire.etcd.client import EtcdError
 
@@ -54,9 +59,11 @@ MAX_REQUESTS: Final = 2
 TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
 
 
-def warm_up() -> None:
+def warm_up(network: Calico) -> None:
     """Compute what is the same on every node, once in the process that they are forked from."""
     gorand.prepare()
+    pool = Pool(network.pod_cidr, network.ipip_mode, network.vxlan_mode, network.nat_outgoing)
+    learn_rules(whole_text(compute(State("node", pools=(pool,))).tables))
 
 
 class CalicoNetwork(NodeNetwork):
@@ -98,6 +105,7 @@ class CalicoNetwork(NodeNetwork):
             programmed=self._programmed.is_set,
         )
         self._bird = NodeBird(network, machine)
+        self.connected = self._bird.has_peers
         socket = bird_ctl(config.control_socket)
         birdc = client_command(socket)
         calicoctl = calicoctl_command(self._datastore, env.clock, env.rng, socket)
@@ -121,11 +129,19 @@ class CalicoNetwork(NodeNetwork):
                 self._env.child("calico-tunnel").log,
             )
             await self._start(tunnels)
-            group.create_task(self._mirror.run(), name="calico.mirror")
             group.create_task(tunnels.run(self._mirror), name="calico.tunnel")
             group.create_task(self._run_felix(daemon_env), name="calico.felix")
-            group.create_task(self._run_confd(daemon_env), name="calico.confd")
-            group.create_task(self._run_bird(daemon_env), name="calico.bird")
+            if self._env.gathers:
+                # Pods can start with felix alone.  Neighbours wait in the backlog of bird's socket.
+                await self._mirror.read(prefixes_alone(self._config.kubernetes_name))
+                for name in ("confd", "bird"):
+                    daemon_env(name).ready(f"{name} waits for the other nodes")
+            async with self._machine.reading_nodes():
+                await self._mirror.read()
+                group.create_task(self._mirror.run(has_read=True), name="calico.mirror")
+                group.create_task(self._run_confd(daemon_env), name="calico.confd")
+                group.create_task(self._run_bird(daemon_env), name="calico.bird")
+                await self._bird.configured.wait()
 
     async def _start(self, tunnels: TunnelAddresses) -> None:
         """Create the resources that everything else needs; retries until etcd is available."""

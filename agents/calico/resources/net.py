@@ -9,7 +9,7 @@ import functools
 import ipaddress
 from typing import NamedTuple
 
-from podwire.emulator.addr import format_ip
+from podwire.emulator.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.errors import UsageError
 
 BITS = {4: 32, 6: 128}
@@ -25,10 +25,12 @@ class Ip(NamedTuple):
     def parse(cls, text: str) -> Ip:
         """Read an address as Go does: no zone, ``::ffff:1.2.3.4`` is IPv4; raises UsageError."""
         try:
+            if ":" not in text:
+                return cls(4, parse_ip(text))
             if "%" in text:
                 raise ValueError
             address = ipaddress.ip_address(text)
-        except ValueError:
+        except (ValueError, UsageError):
             raise UsageError(f"invalid IP address: {text}") from None
         if address.version == 6 and address.ipv4_mapped is not None:
             address = address.ipv4_mapped
@@ -96,11 +98,13 @@ class Cidr(NamedTuple):
 @functools.lru_cache(maxsize=8192)
 def _network(text: str, strict: bool) -> tuple[int, int, int]:
     try:
+        if ":" not in text:
+            return 4, *Prefix.parse(text, strict=strict)
         # Python also accepts a netmask instead of a length, and a zone; Go does not.
         length = text.partition("/")[2]
         if "%" in text or (length and not length.isdigit()):
             raise ValueError
         network = ipaddress.ip_network(text, strict=strict)
-    except ValueError:
+    except (ValueError, UsageError):
         raise UsageError(f"invalid CIDR address: {text}") from None
     return network.version, int(network.network_address), network.prefixlen

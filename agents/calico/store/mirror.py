@@ -69,8 +69,17 @@ class Mirror:
             if theirs or always:
                 on_change(theirs)
 
-    async def run(self) -> None:
-        """Follow the datastore until cancelled."""
+    async def read(self, prefixes: Sequence[str] = ()) -> None:
+        """Read once, as soon as etcd answers; with ``prefixes`` only that part."""
+        while True:
+            try:
+                return await self._read(prefixes or self._prefixes)
+            except EtcdError as error:
+                self._log_refusal(error)
+            await asyncio.sleep(RETRY_S)
+
+    async def run(self, *, has_read: bool = False) -> None:
+        """Follow the datastore until cancelled; ``has_read``: from a whole ``read`` on."""
         task = asyncio.current_task()
         assert task is not None
         while True:
@@ -79,7 +88,9 @@ class Mirror:
             if task.cancelling():
                 raise asyncio.CancelledError
             try:
-                await self._read_all()
+                if not has_read:
+                    await self._read(self._prefixes)
+                has_read = False
                 start = self.revision + 1
                 async with asyncio.TaskGroup() as group:
                     for prefixes in _watches(self._prefixes):
@@ -89,14 +100,14 @@ class Mirror:
                 text = str(lost.exceptions[0])
                 self._log.warning("watch of %s: %s; reading all again", self._prefixes[0], text)
             except* EtcdError as refused:
-                error = refused.exceptions[0]
-                self._log.log(
-                    level_of(error), "datastore: %s; trying again in %s s", error, RETRY_S
-                )
+                self._log_refusal(refused.exceptions[0])
                 await asyncio.sleep(0.0 if task.cancelling() else RETRY_S)
 
-    async def _read_all(self) -> None:
-        queries = [Query(prefix, prefix=True) for prefix in self._prefixes]
+    def _log_refusal(self, error: Exception) -> None:
+        self._log.log(level_of(error), "datastore: %s; trying again in %s s", error, RETRY_S)
+
+    async def _read(self, prefixes: Sequence[str]) -> None:
+        queries = [Query(prefix, prefix=True) for prefix in prefixes]
         snapshot = await self._datastore.read(*queries)
         now = {kvp.key: kvp for found in snapshot.results for kvp in found}
         changed = [

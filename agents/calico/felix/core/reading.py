@@ -30,6 +30,8 @@ from podwire.agents.calico.resources.kinds import (
     name_of,
     namespace_of,
     parse_key,
+    resource_key,
+    resource_prefix,
     spec_of,
 )
 from podwire.agents.calico.resources.unenforced import applies_to_workloads, unenforced
@@ -81,6 +83,13 @@ def read_state(items: Mapping[str, KVPair], node: str, host: Host | None = None)
     reader = StateReader(node)
     reader.note(items, items)
     return reader.read(items, host)
+
+
+def prefixes_alone(node: str) -> tuple[str, ...]:
+    """What felix reads of PREFIXES if it need not know of other nodes yet."""
+    return *(resource_prefix(kind) for kind in sorted(_KINDS - {"Node"})), resource_key(
+        "Node", node
+    )
 
 
 class StateReader:

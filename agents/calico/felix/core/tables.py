@@ -79,6 +79,17 @@ def _hook_lines(table: Table, builtin: str, wanted: TableRules, *, insert: bool)
     return lines + [f"-A {builtin} {line}" for line in last_lines]
 
 
+def whole_text(wanted: dict[str, TableRules]) -> str:
+    """All rules, a line each as for iptables-restore."""
+    lines = []
+    for rules in wanted.values():
+        for chain in (*rules.chains, *rules.inserts):
+            lines += [f"-A {chain.name} {line}" for line in chain.lines()]
+        for chain in rules.appends:
+            lines += [f"-A {chain.name} {line}" for line in appended_lines(chain)[0]]
+    return "\n".join(lines)
+
+
 def sync_tables(netfilter: Netfilter, wanted: dict[str, TableRules], *, insert: bool) -> int:
     """Apply what differs; returns the number of changed tables.
 
