@@ -84,6 +84,9 @@ class ContainerLog:
 
     def append(self, stream: str, data: bytes) -> None:
         """Write the complete lines; keep an unfinished one until the rest of it arrives."""
+        if data.find(b"\n") == len(data) - 1 >= 0 and not self._partial[stream]:
+            self._write(f"{stamp(self._clock.time())} {stream} F ".encode() + data)
+            return
         *lines, rest = (self._partial[stream] + data).split(b"\n")
         entries = [self._entry(stream, line) for line in lines]
         while len(rest) > MAX_LINE_BYTES:

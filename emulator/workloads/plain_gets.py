@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
 # Shorter than the longest line that aiohttp takes.
 MAX_REQUEST_BYTES: Final = 4096
@@ -31,13 +32,14 @@ class PlainGet(NamedTuple):
 
     target: str
     version: str
-    headers: dict[str, str]
+    headers: Mapping[str, str]
     keep_alive: bool
 
 
-def parse(data: bytes) -> PlainGet | None:
+@functools.lru_cache(maxsize=8)  # clients repeat themselves
+def _parse(data: bytes) -> PlainGet | None:
     """None unless the bytes are exactly one plain GET."""
-    found = _REQUEST.fullmatch(data.decode("latin-1")) if len(data) <= MAX_REQUEST_BYTES else None
+    found = _REQUEST.fullmatch(data.decode("latin-1"))
     if found is None:
         return None
     target, version, text = found.groups()
@@ -103,7 +105,8 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         server, transport = self._server, self._transport
-        request = None if transport.get_write_buffer_size() else parse(data)
+        may_be_plain = len(data) <= MAX_REQUEST_BYTES and not transport.get_write_buffer_size()
+        request = _parse(data) if may_be_plain else None
         response = None if request is None else server.answer(request, self._client)
         if request is None or response is None:
             self._context.run(self._hand_over, data)

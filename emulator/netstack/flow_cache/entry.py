@@ -418,7 +418,8 @@ class FlowEntry:
             whole = Whole(self._peer, self._kind, payload, gso_size, self._src_port)
             drop = receiver.push_whole(whole)
         else:
-            drop = receiver.push(Egress(self._peer, self._kind, payload, 0, self._src_port))
+            fields = (self._peer, self._kind, payload, 0, self._src_port)
+            drop = receiver.push(tuple.__new__(Egress, fields))
         if drop is not None:
             receiver.tx_dropped += 1
             receiver.ns.count_drop(drop, None)

@@ -29,7 +29,8 @@ NO_OPTIONS: Final = Options()
 class Segment(NamedTuple):
     """One segment, or with ``gso_size`` > 0 a super-segment of pieces of that many bytes.
 
-    ``window`` is the field as on the wire (not scaled).
+    ``window`` is the field as on the wire (not scaled).  Data segments are made by
+    ``tuple.__new__``: a named tuple's own is a function of Python, also in compiled code.
     """
 
     seq: int
@@ -67,7 +68,8 @@ def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -
     if not gso_size and checksum(data[offset:end], src + dst + TCP_PROTO + end - offset):
         return None
     options = NO_OPTIONS if header == 20 else Options.parse(data[offset + 20 : start])
-    return Segment(seq, ack, flags & 0x3F, window, data[start:end], options, gso_size)
+    fields = (seq, ack, flags & 0x3F, window, data[start:end], options, gso_size)
+    return tuple.__new__(Segment, fields)
 
 
 def emit_packet(src: int, dst: int, sport: int, dport: int, ident: int, segment: Segment) -> bytes:

@@ -23,7 +23,7 @@ from podwire.emulator.netstack.sock.segment import NO_OPTIONS, SEQ_MASK, Segment
 from podwire.emulator.netstack.sock.tcp_receive import Receiver
 from podwire.emulator.netstack.sock.tcp_send import Sender
 from podwire.emulator.netstack.sock.tcp_state import RECEIVING, SENDING, TRANSITIONS, Input, State
-from podwire.emulator.wire.tcp import ACK, FIN, PSH, RST, SYN, Options
+from podwire.emulator.wire.tcp import ACK, FIN, RST, SYN, Options
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -569,16 +569,13 @@ class TcpConnection:
             out.append(self._syn(now))
         elif state in SENDING and (self.snd.una < self.snd.last):
             ack, window, options = -1, 0, NO_OPTIONS
-            for piece in self.snd.poll(now):
+            for seq, payload, flags, gso_size in self.snd.poll(now):
                 if ack < 0:
                     window = self.rcv.window_field()
                     ack = self.rcv.next & SEQ_MASK
                     options = self._sack_options()
-                flags = ACK | (FIN if piece.fin else 0) | (PSH if piece.push else 0)
-                payload, gso_size = piece.payload, piece.gso_size
-                out.append(
-                    Segment(piece.seq & SEQ_MASK, ack, flags, window, payload, options, gso_size)
-                )
+                fields = (seq & SEQ_MASK, ack, ACK | flags, window, payload, options, gso_size)
+                out.append(tuple.__new__(Segment, fields))
             if ack >= 0:
                 self._clear_ack()
         if self._wants_probe:

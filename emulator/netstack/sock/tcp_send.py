@@ -11,11 +11,12 @@ window.
 from __future__ import annotations
 
 import enum
-from typing import Final, NamedTuple
+from typing import Final
 
 from podwire.emulator.netstack.sock.congestion import NewReno
 from podwire.emulator.netstack.sock.ranges import RangeSet
 from podwire.emulator.netstack.sock.rtt import RttEstimator
+from podwire.emulator.wire.tcp import FIN, PSH
 
 DUP_THRESH: Final = 3  # RFC 5681, RFC 6675
 # A super-segment leaves the host as one send of VXLAN datagrams: at most 65,507 bytes (UDP over
@@ -34,14 +35,8 @@ class Recovery(enum.Enum):
     LOSS = "loss"
 
 
-class Piece(NamedTuple):
-    """Something to send: ``fin`` says the FIN follows the payload."""
-
-    seq: int
-    payload: bytes
-    fin: bool
-    push: bool
-    gso_size: int
+# Something to send: its sequence number, its payload, the flags FIN and PSH, and its gso_size.
+Piece = tuple[int, bytes, int, int]
 
 
 class Sender:
@@ -394,4 +389,5 @@ class Sender:
         data_stop = min(stop, end)
         payload = bytes(memoryview(self.buffer)[start - self.base : data_stop - self.base])
         gso_size = self.mss if len(payload) > self.mss else 0
-        return Piece(start, payload, stop > end, data_stop == end, gso_size)
+        flags = (FIN if stop > end else 0) | (PSH if data_stop == end else 0)
+        return start, payload, flags, gso_size
