@@ -23,6 +23,7 @@ from podwire.emulator.netstack.sock.tcp import Endpoint
 from podwire.emulator.netstack.sock.tcp_state import State
 from podwire.emulator.runtime.asyncio_network import AsyncioNetwork, start_tls
 from podwire.emulator.runtime.stack_transport import (
+    Pumps,
     StackDatagramTransport,
     StackTransport,
     address_of,
@@ -70,16 +71,17 @@ class StackServer(asyncio.AbstractServer):
 
     def __init__(
         self,
-        loop: asyncio.AbstractEventLoop,
+        pumps: Pumps,
         listener: TcpListener,
         factory: Callable[[], asyncio.BaseProtocol],
     ) -> None:
-        self._loop = loop
+        self._loop = pumps.loop
+        self._pumps = pumps
         self._listener: TcpListener | None = listener
         self._factory = factory
         self._scheduled = False
         self._transports: dict[StackTransport, None] = {}
-        self._closed = loop.create_future()
+        self._closed = pumps.loop.create_future()
         # Connections belong to the program that listens, and not to who sends it packets.
         self._context = contextvars.copy_context()
         self.address = address_of(listener.local)
@@ -101,7 +103,7 @@ class StackServer(asyncio.AbstractServer):
             connection = self._listener.accept() if self._listener is not None else None
             if connection is None:
                 return
-            transport = StackTransport(self._loop, connection, self._factory(), self)
+            transport = StackTransport(self._pumps, connection, self._factory(), self)
             self._transports[transport] = None
             transport.start()
         if self._listener is not None and self._listener.accept_queue:
@@ -212,6 +214,7 @@ class StackNetwork(AsyncioNetwork):
     ) -> None:
         self._table = ns.sockets
         self._loop = loop or asyncio.get_running_loop()
+        self._pumps = Pumps(self._loop)
         self.hosts = {"localhost": ["127.0.0.1"], **(hosts or {})}
         self.resolver = resolver
 
@@ -304,7 +307,7 @@ class StackNetwork(AsyncioNetwork):
             number = connection.error or errno.ECONNABORTED
             raise error_of(number, f"Connect call failed {address_of(remote)}")
         protocol = factory()
-        transport = StackTransport(self._loop, connection, protocol)
+        transport = StackTransport(self._pumps, connection, protocol)
         transport.start()
         await asyncio.sleep(0)  # connection_made runs before we return, as in asyncio
         return transport, protocol
@@ -327,7 +330,7 @@ class StackNetwork(AsyncioNetwork):
         except OSError as error:
             text = f"error while attempting to bind on address {address_of(local)}: "
             raise OSError(error.errno, text + str(error.strerror).lower()) from None
-        return StackServer(self._loop, listener, factory)
+        return StackServer(self._pumps, listener, factory)
 
     def listen(self, port: int, backlog: int) -> TcpListener:
         """Listen at a port of all addresses: connections wait until ``serve`` is called."""
@@ -337,7 +340,7 @@ class StackNetwork(AsyncioNetwork):
         self, listener: TcpListener, factory: Callable[[], asyncio.BaseProtocol], port: int
     ) -> StackServer:
         """Serve the connections of a listener, which has this port."""
-        return StackServer(self._loop, listener, factory)
+        return StackServer(self._pumps, listener, factory)
 
     # -- UDP -----------------------------------------------------------------------------------
 

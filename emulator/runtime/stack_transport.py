@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
+import operator
 import os
 from typing import TYPE_CHECKING, Any, Final
 
@@ -34,6 +36,7 @@ SEND_BUFFER: Final = 512 * 1024
 MAX_SEND_BUFFER: Final = 4 * 1024 * 1024
 HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
 MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
+_USAGE: Final = operator.attrgetter("usage")
 
 
 def error_of(number: int, text: str = "") -> OSError:
@@ -59,6 +62,38 @@ def endpoint_of(address: tuple[str, int]) -> Endpoint:
         raise OSError(errno.EINVAL, str(error)) from None
 
 
+class Pumps:
+    """The transports of a network that have news for their protocols.
+
+    One callback of the loop serves them all, and reads the processor's clock once for each program.
+    """
+
+    __slots__ = ("_due", "loop")
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self._due: list[StackTransport] = []
+
+    def add(self, transport: StackTransport) -> None:
+        """Have ``pump`` called soon."""
+        if not self._due:
+            self.loop.call_soon(self._run)
+        self._due.append(transport)
+
+    def _run(self) -> None:
+        due, self._due = self._due, []
+        for usage, transports in itertools.groupby(due, _USAGE):
+            if usage is None:
+                _pump_each(transports)
+            else:
+                usage.call(_pump_each, transports)
+
+
+def _pump_each(transports: Iterable[StackTransport]) -> None:
+    for transport in transports:
+        transport.pump()
+
+
 class StackTransport(asyncio.Transport):
     """A TCP connection as asyncio's Transport."""
 
@@ -67,7 +102,7 @@ class StackTransport(asyncio.Transport):
 
     def __init__(
         self,
-        loop: asyncio.AbstractEventLoop,
+        pumps: Pumps,
         connection: TcpConnection,
         protocol: asyncio.BaseProtocol,
         server: object | None = None,
@@ -80,18 +115,19 @@ class StackTransport(asyncio.Transport):
                 "sslcontext": None,
             }
         )
-        self._loop = loop
+        self._loop = pumps.loop
+        self._pumps = pumps
         self._connection = connection
         self._protocol = protocol
         self._server = server
-        self._scheduled = False
+        self._scheduled = True  # nothing comes before connection_made
         self._reading = True
         self._closing = False
         self._lost = False
         self._eof_given = False
         self._eof_written = False
         self._writing_paused = False
-        self._usage = current_usage()
+        self.usage = current_usage()
         self._high = HIGH_WATER
         self._low = HIGH_WATER // 4
         connection.snd.nodelay = True  # as asyncio sets TCP_NODELAY
@@ -105,6 +141,7 @@ class StackTransport(asyncio.Transport):
         self._loop.call_soon(self._made)
 
     def _made(self) -> None:
+        self._scheduled = False
         self._protocol.connection_made(self)
         self._wake()
 
@@ -113,18 +150,15 @@ class StackTransport(asyncio.Transport):
     def _wake(self) -> None:
         if not self._scheduled and not self._lost:
             self._scheduled = True
-            self._loop.call_soon(self._pump)
+            self._pumps.add(self)
 
-    def _pump(self) -> None:
+    def pump(self) -> None:
         """Tell the protocol of everything that changed since the last iteration of the loop."""
         self._scheduled = False
         if self._lost:
             return
         try:
-            if self._usage is None:
-                self._notify_protocol()
-            else:
-                self._usage.call(self._notify_protocol)
+            self._notify_protocol()
         except Exception as error:  # the boundary: a protocol's bug ends its own connection only
             self._loop.call_exception_handler(
                 {
@@ -134,8 +168,7 @@ class StackTransport(asyncio.Transport):
                     "protocol": self._protocol,
                 }
             )
-            self._connection.abort()
-            self._finish(error)
+            self._force_close(error)
 
     def _notify_protocol(self) -> None:
         connection = self._connection
@@ -176,7 +209,8 @@ class StackTransport(asyncio.Transport):
         if not data or self._closing or self._lost:
             return
         self._connection.send(data)
-        self._maybe_pause()
+        if self._connection.send_queue > SEND_BUFFER:
+            self._maybe_pause()
 
     def writelines(self, list_of_data: Iterable[Bytes]) -> None:
         self.write(b"".join(list_of_data))
