@@ -26,6 +26,9 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+# So few nodes do without this and without immortal objects: a third of a second matters more than
+# 9 MB for each.
+FEW_NODES: Final = 5
 # If a larger part of an order's functions does not exist, it was made for another version.
 MAX_MISSING: Final = 0.1
 # The interpreter keeps only one copy of each string in code that looks like a name.  Names of inner

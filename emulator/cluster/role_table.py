@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.generated_code import generated_code
-from podwire.emulator.cluster.order import intern_names
+from podwire.emulator.cluster.order import FEW_NODES, intern_names
 from podwire.emulator.cluster.order_file import OrderFile
 from podwire.emulator.cluster.process import run_role
 from podwire.emulator.cluster.zygote import NODES
@@ -69,13 +69,14 @@ class RoleTable:
         """Read what earlier clusters left, before any module is imported that it helps with."""
         if not self._plan.is_disposable:
             self._order_file = OrderFile(self._plan.spec.network.name)
-            intern_names(self._order_file.order)
+            if len(self._plan.nodes) > FEW_NODES:
+                intern_names(self._order_file.order)
         self._generated = generated_code()
 
     def _prepare_etcd(self) -> None:
         self._begin()
         with self._generated.in_use():
-            import podwire.emulator.cluster.etcd_role  # noqa: F401
+            import podwire.etcd.client  # noqa: F401  # most of it is the server's, too
 
     def _prepare_control_plane(self) -> None:
         """Import what both the control plane and nodes need."""
@@ -132,8 +133,9 @@ class RoleTable:
         if child.role in self._nodes:
             return self._nodes[child.role]
         if child.role == "etcd":
-            from podwire.emulator.cluster import etcd_role
-
+            with self._generated.in_use():
+                from podwire.emulator.cluster import etcd_role
+            self._generated.save()
             return functools.partial(etcd_role.run, self._plan)
         from podwire.emulator.cluster import control_plane_role
 

@@ -31,7 +31,7 @@ from podwire.emulator.cluster.credentials import ADMIN, KUBELET_CLIENT, NODE, Cr
 from podwire.emulator.cluster.directory import CUTS
 from podwire.emulator.cluster.home import image_folder
 from podwire.emulator.cluster.immortal import HAS_IMMORTALS, make_all_immortal
-from podwire.emulator.cluster.order import move_code_together
+from podwire.emulator.cluster.order import FEW_NODES, move_code_together
 from podwire.emulator.cluster.order_file import OrderFile
 from podwire.emulator.cluster.order_recorder import OrderRecorder
 from podwire.emulator.cluster.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
@@ -66,8 +66,6 @@ UNRELATED: Final = (
     (Mapping, (str,)),
     (os.PathLike, (str,)),
 )
-# For so few nodes a third of a second matters more than the 7 MB each that immortal objects save.
-FEW_NODES: Final = 5
 # More nodes than this for each processor are a crowd.
 NODES_PER_PROCESSOR: Final = 8
 # A ready node collects no garbage while the others start, each of which takes up to this long.
@@ -98,12 +96,13 @@ def warm_up(plan: ClusterPlan, order_file: OrderFile | None) -> dict[str, Role]:
             import podwire.emulator.dns.asking
             import podwire.emulator.images.coredns  # noqa: F401
     share_code(plan.spec.network)
-    immortalizes = HAS_IMMORTALS and len(plan.nodes) > FEW_NODES
+    saves_memory = len(plan.nodes) > FEW_NODES
+    immortalizes = HAS_IMMORTALS and saves_memory
     fill_gaps()  # so that the moved code lies together, too
     if immortalizes:
         fill_pools()
     order = order_file.order
-    if not move_code_together(order):
+    if saves_memory and not move_code_together(order):
         order = replace(order, is_current=False)
     roles = roles_of(plan, credentials)
     if not (plan.is_disposable or (order.is_current and order.with_pods)):

@@ -14,7 +14,7 @@ import pytest
 import podwire
 from podwire.emulator.cluster.cache_files import MAX_BYTECODE, keep_bytecode
 from podwire.emulator.cluster.immortal import HAS_IMMORTALS
-from podwire.emulator.cluster.roles import FEW_NODES
+from podwire.emulator.cluster.order import FEW_NODES
 from tests.support.harness import Podwire, wait_for
 
 POD = """
@@ -70,12 +70,12 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
     podwire.env["PYTHONPATH"] = f"{home}:{podwire.env.get('PYTHONPATH', '')}"
     cache = home / "cache"
     podwire.env["XDG_CACHE_HOME"] = str(cache)
-    first = node_with_a_pod(podwire)
+    first = node_with_a_pod(podwire, FEW_NODES + 1)
     (file,) = (cache / "podwire").glob("order-*")
     written = file.stat()
     # A MiB of the two it is, so that a page more or less somewhere does not count.
     imports.write_text("")
-    assert node_with_a_pod(podwire) < first - 1024
+    assert node_with_a_pod(podwire, FEW_NODES + 1) < first - 1024
     assert imports.read_text() == ""
     assert file.stat().st_mtime_ns == written.st_mtime_ns
 
