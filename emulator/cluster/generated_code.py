@@ -35,6 +35,8 @@ KIND: Final = "generated-"
 _CHECKSUM_BYTES: Final = 4
 # What these flags of a regular expression do depends on more than its text.
 _NOT_KEPT: Final = re.DEBUG | re.LOCALE
+# attrs begins the hash of each class with a number of its own, another one in each process.
+_SALT: Final = re.compile(r"(hash\(\(\n +)-?\d+(?=,\n)")
 
 
 class GeneratedCode:
@@ -143,7 +145,8 @@ class GeneratedCode:
         return found
 
     def _compile_file(self, text: str, filename: str, mode: str) -> CodeType:
-        return self._compiled(text, mode, filename)
+        salt = zlib.crc32(filename.encode())
+        return self._compiled(_SALT.sub(f"\\g<1>{salt}", text), mode, filename)
 
     def _pattern_compiler(
         self, compile_pattern: Callable[..., Any], compiler: Any
