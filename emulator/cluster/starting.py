@@ -30,6 +30,9 @@ MAX_NAMED: Final = 5
 # Nodes that start at a time.  More would only wait longer for the processors, and choose the same
 # subnets more often.
 AT_ONCE: Final = 16
+# Nodes that read the others at a time: the more of them connect together, the fewer times each of
+# their neighbours wakes.  etcd holds an answer for each.
+TOLD_AT_ONCE: Final = 64
 
 
 class Step(NamedTuple):
@@ -141,7 +144,7 @@ class Start:
                 self.got_further(f"{method} of {name}")
                 self._wake()
 
-        tasks = [asyncio.create_task(ask(), name="start.introduce") for _ in range(AT_ONCE)]
+        tasks = [asyncio.create_task(ask(), name="start.introduce") for _ in range(TOLD_AT_ONCE)]
         try:
             return not_done if await self._until(lambda: not unanswered) else []
         finally:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
+import orjson
+
 # Calico's values have at most a dozen levels.  Reading and copying are recursive, a few calls for
 # each level, and Python's recursion limit is 1000 calls.
 MAX_DEPTH: Final = 100
@@ -33,12 +35,20 @@ def dumps(value: Any) -> bytes:
 def loads(data: bytes) -> Any:
     """Decode; ValueError for what is no JSON or nested too deeply."""
     try:
-        value = json.loads(data)
-    except RecursionError:
-        raise ValueError(f"nested more than {MAX_DEPTH} levels deep") from None
+        value = orjson.loads(data)
+    except ValueError:
+        value = _leniently(data)
     if data.count(b"[") + data.count(b"{") > MAX_DEPTH:
         _check_depth(value)
     return value
+
+
+def _leniently(data: bytes) -> Any:
+    """Python's own decoder takes half a surrogate pair, as Go's does."""
+    try:
+        return json.loads(data)
+    except RecursionError:
+        raise ValueError(f"nested more than {MAX_DEPTH} levels deep") from None
 
 
 def _check_depth(value: Any) -> None:

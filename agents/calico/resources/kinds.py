@@ -7,11 +7,11 @@ Source: projectcalico/calico libcalico-go/lib/backend/model/resource.go, lib/nam
 
 from __future__ import annotations
 
-import copy
 import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
+from podwire.emulator.apimachinery.objects import copy_json
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -224,7 +224,7 @@ def from_stored(kvp: KVPair) -> Resource | None:
     """A copy of a stored resource with its ``metadata.resourceVersion``; None if it is invalid."""
     if not isinstance(kvp.value, dict) or not isinstance(kvp.value.get("metadata"), dict):
         return None
-    resource: Resource = copy.deepcopy(kvp.value)
+    resource: Resource = copy_json(kvp.value)
     resource["metadata"]["resourceVersion"] = str(kvp.revision)
     return resource
 
