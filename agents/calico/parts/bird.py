@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import BGP_PORT
 from podwire.agents.bird.core.events import PeerListChanged, SessionUp
-from podwire.agents.bird.core.session.fsm import State
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.server import BirdControl
@@ -19,6 +18,7 @@ from podwire.agents.bird.emulated_tcp import EmulatedTcp
 from podwire.agents.bird.netlink import NamespacePort
 from podwire.agents.bird.session_notices import SessionNotices
 from podwire.agents.calico.network import bird_ctl
+from podwire.agents.calico.parts.readiness import until_established
 from podwire.emulator.addr import format_ip, parse_ip
 from podwire.emulator.errors import UsageError
 from podwire.emulator.runtime.listener import listen_tcp
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from podwire.agents.bird.bfd_daemon import BfdDaemon
     from podwire.agents.bird.core.config import SpeakerConfig
     from podwire.agents.bird.core.events import Event
-    from podwire.agents.bird.core.session.peer import Peer
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.observers import BmpClient, MrtLog, Taps
     from podwire.agents.calico.network import Calico
@@ -39,8 +38,6 @@ if TYPE_CHECKING:
     from podwire.emulator.runtime.role import RoleEnv
 
 _LOOPBACK: Final = 127
-# How long a node waits for its BGP peers before it calls itself ready without them.
-PEERS_TIMEOUT_S: Final = 5.0
 # How long a connection from an unknown neighbour is kept until the configuration contains it: a few
 # times the longest pause of confd.
 UNKNOWN_PEER_TIMEOUT_S: Final = 5.0
@@ -260,23 +257,8 @@ class NodeBird:
         return () if self._bfd is None else self._bfd.rows()
 
     async def _wait_for_peers(self, env: RoleEnv, daemon: BirdDaemon) -> None:
-        """Report ready like calico-node's probe: with every peer established, or after a while."""
-        speaker = daemon.speaker
-        try:
-            async with asyncio.timeout(PEERS_TIMEOUT_S):
-                # Don't go through all peers again at every session that comes up.
-                while waiting := [*filter(_is_awaited, speaker.peers.values())]:
-                    while waiting:
-                        peer = waiting[-1]
-                        if speaker.peers.get(peer.config.name) is not peer or not _is_awaited(peer):
-                            waiting.pop()
-                            continue
-                        self._established.clear()
-                        await self._established.wait()
-        except TimeoutError:
-            late = filter(_is_awaited, speaker.peers.values())
-            names = ", ".join(peer.config.name for peer in late)
-            env.log.warning("BGP not established with %s", names)
+        if late := await until_established(daemon.speaker, self._established):
+            env.log.warning("BGP not established with %s", ", ".join(late))
         self.has_peers.set()
         env.ready("bird speaks BGP")
 
@@ -329,7 +311,3 @@ class NodeBird:
             self._names[ip] = entry.name
         if self._daemon is not None:
             self._daemon.addresses_changed()
-
-
-def _is_awaited(peer: Peer) -> bool:
-    return not peer.config.disabled and peer.state is not State.ESTABLISHED
