@@ -202,6 +202,7 @@ def _load(name: str, arguments: list[str]) -> Verb | None:
         with generated.in_use():
             verb = importlib.import_module(module)
         generated.save()
+        gc.freeze()  # or the first collection would look at all of it
         return cast("Verb", verb)
     plugin = networks.find_verb(name)
     if plugin is None:

@@ -21,6 +21,7 @@ from podwire.emulator.cli.progress import Progress
 from podwire.emulator.cluster.caller import waiting_caller
 from podwire.emulator.cluster.capacity import find_room, shortage
 from podwire.emulator.cluster.directory import DISPOSABLE, ClusterDirectory
+from podwire.emulator.cluster.generated_code import importing
 from podwire.emulator.cluster.lifetime import Lifetime, parse_ttl
 from podwire.emulator.cluster.request import Request, with_absolute_files
 from podwire.emulator.cluster.resuming import Keeping, Start
@@ -115,7 +116,8 @@ def add_lifetime_options(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     started_at = time.monotonic()
-    request, spec = request_of(args)
+    with importing("podwire.agents.pod_network"):
+        request, spec = request_of(args)
     return run_cluster(request, spec, args, started_at, fresh=args.fresh, detach=args.detach)
 
 
@@ -160,7 +162,7 @@ def run_cluster(
             # 'podwire start | head -1' has read enough, but wants the cluster.
             with contextlib.suppress(BrokenPipeError):
                 print(said, flush=True)
-        with interrupts_deferred():
+        with interrupts_deferred(), importing("podwire.emulator.cluster.launch"):
             from podwire.emulator.cluster.launch import prepare, supervise
 
         plan = prepare(spec, directory, request)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import gc
 import importlib
 import marshal
 import re
@@ -180,6 +181,22 @@ class GeneratedCode:
 def generated_code() -> GeneratedCode:
     """That of this process and of those it forks: only the first one reads the file."""
     return GeneratedCode()
+
+
+@contextlib.contextmanager
+def importing(module: str) -> Iterator[None]:
+    """For a block that imports much, unless ``module`` is there already: its objects all stay."""
+    if module in sys.modules:
+        yield
+        return
+    gc.disable()
+    try:
+        with generated_code().in_use():
+            yield
+    finally:
+        gc.freeze()
+        gc.enable()
+    generated_code().save()
 
 
 class _Recorder:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from tests.bench.trees import Tree
 
-STARTS: Final = 5
+STARTS: Final = 11
 ETCD_CLIENTS: Final = 64
 ETCD_S: Final = 2.0
 
