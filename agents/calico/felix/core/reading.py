@@ -87,9 +87,8 @@ def read_state(items: Mapping[str, KVPair], node: str, host: Host | None = None)
 
 def prefixes_alone(node: str) -> tuple[str, ...]:
     """What felix reads of PREFIXES if it need not know of other nodes yet."""
-    return *(resource_prefix(kind) for kind in sorted(_KINDS - {"Node"})), resource_key(
-        "Node", node
-    )
+    others = (resource_prefix(kind) for kind in sorted(_KINDS - {"Node"}))
+    return *others, resource_key("Node", node)
 
 
 class StateReader:
