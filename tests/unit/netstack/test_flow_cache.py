@@ -245,3 +245,21 @@ def test_cached_pings_are_counted_and_answered_like_others(masquerade: bool) -> 
         counted = [(each.packets, each.octets) for each in root.netfilter.conntrack]
         seen.append((counted, [ns.links() for ns in (a, root, net.kernels[1].root, b)]))
     assert seen[0] == seen[1]
+
+
+def test_a_datagram_of_a_cached_flow_that_was_cut_short_is_dropped_by_the_node() -> None:
+    net = Segment()
+    root, pod = net.kernels[1].root, net.pod(1, 2)
+    src, dst, mac = parse_ip("10.2.1.9"), parse_ip("10.2.2.2"), root.link("flannel.1").mac
+    socket = pod.sockets.udp_bind(0, 53)
+    packet = ipv4.build(src, dst, 17, udp.Udp(1000, 53, b"12345678").emit(src, dst))
+    data = vxlan.Vxlan(1, ethernet.Frame(mac, b"\2\0\0\0\0\1", 0x0800, packet).emit()).emit()
+    for _ in range(4):
+        root.device("eth0").receive_vxlan(net.node_ip(0), 40000, data, 0)
+        net.settle()
+    assert socket.receive() is not None
+    assert net.kernels[1].flows.hits > 0
+    arrived = pod.link("eth0").rx_packets
+    root.device("eth0").receive_vxlan(net.node_ip(0), 40000, data[:-2], 0)
+    assert pod.link("eth0").rx_packets == arrived
+    assert root.drops[DropReason.BAD_HEADER].packets == 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 from typing import TYPE_CHECKING
 
 import pytest
@@ -21,7 +22,8 @@ GET = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n"
 FILES = {
     f"{DOCUMENT_ROOT}/a/b.css": "b {}",
     f"{DOCUMENT_ROOT}/empty": "",
-    f"{DOCUMENT_ROOT}/large": "x" * (plain_gets.MAX_BODY_BYTES + 1),
+    f"{DOCUMENT_ROOT}/large": "x" * (plain_gets.MAX_BODY_BYTES + 10),
+    f"{DOCUMENT_ROOT}/largest-plain": "x" * plain_gets.MAX_BODY_BYTES,
 }
 TARGETS = ["/", "/?a=b", "/a", "/a/", "/a/b.css", "/a/../a//b%2Ecss", "/empty", "/large", "/../x"]
 HEADERS = [
@@ -72,6 +74,7 @@ def requests(draw: st.DrawFn) -> bytes:
 
 @given(st.lists(requests(), min_size=1, max_size=3))
 @example([GET, GET + GET, GET])
+@example([GET.replace(b"web", b"web\r\nUser-Agent: a\r\nUser-Agent: b")])
 @example([GET, GET[:9], GET[9:]])
 @example([GET.replace(b"1.1", b"1.0"), GET])
 @example([GET.replace(b" / ", f" {target} ".encode()) for target in TARGETS[4:]])
@@ -104,3 +107,36 @@ def test_a_connection_is_closed_when_it_has_been_idle_or_nginx_ends(pod: Pod) ->
     pod.loop.run_until_complete(asyncio.sleep(httpd.KEEPALIVE_S))
     pod.stop()
     assert pod.loop.run_until_complete(second) < 2
+
+
+def test_a_client_that_reads_nothing_is_not_answered_for_ever(pod: Pod) -> None:
+    async def ask(times: int) -> None:
+        _, writer = await pod.network.open_connection("127.0.0.1", 80)
+        for _ in range(times):
+            writer.write(GET.replace(b" / ", b" /largest-plain "))
+            await asyncio.sleep(0.01)
+        assert 0 < pod.out.text.count("largest-plain") < times / 2
+        writer.transport.abort()
+
+    pod.loop.run_until_complete(ask(200))
+
+
+def test_aiohttp_works_for_the_server_and_not_for_who_has_sent_the_request(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    program, handle, seen = contextvars.ContextVar("program", default=""), DefaultSite.handle, []
+
+    def noting(site: DefaultSite, request: object) -> object:
+        seen.append(program.get())
+        return handle(site, request)
+
+    def start() -> None:
+        program.set("nginx")
+        pod.run({})
+
+    monkeypatch.setattr(DefaultSite, "handle", noting)
+    with contextlib.closing(Pod()) as pod:
+        contextvars.copy_context().run(start)
+        pod.loop.run_until_complete(_talk(pod, [GET, GET.replace(b"GET", b"HEAD")]))
+        pod.stop()
+    assert seen == ["nginx"]
