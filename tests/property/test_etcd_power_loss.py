@@ -176,7 +176,7 @@ def _work(rng: random.Random, engine: Engine) -> None:
 
 
 @settings(deadline=None, max_examples=examples(60))
-@given(rng=st.randoms(use_true_random=False), budget=st.integers(2, 120))
+@given(rng=st.randoms(use_true_random=True), budget=st.integers(2, 120))
 @pytest.mark.slow
 def test_what_was_synced_survives_a_power_loss_at_any_write(
     rng: random.Random, budget: int
