@@ -2,6 +2,9 @@
 
 Upstream has a controller for each kind.  Here one task compares all objects on both sides and
 writes what differs, each by compare-and-swap, so it does no harm if two of them run.
+
+A change of a pod or Node costs a look at it alone, however many there are; that of a namespace,
+account or policy a look at all objects.
 """
 
 from __future__ import annotations
@@ -10,7 +13,8 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.calico.kubecontrollers.core.mirroring import PREFIXES, Cluster, plan
+from podwire.agents.calico.kubecontrollers.core.changes import Changes
+from podwire.agents.calico.kubecontrollers.core.mirroring import PREFIXES, Cluster, Writes, plan
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
     DatastoreError,
@@ -63,28 +67,37 @@ class PolicyController:
         self._informers = informers
         self._on_synced = on_synced
         self._dirty = asyncio.Event()
+        self._changes = Changes()
         self._refused: set[str] = set()
         self._mirror = Mirror(datastore, PREFIXES, self._keys_changed, log)
         self._namespaces = informers.informer(NAMESPACES)
         self._accounts = informers.informer(SERVICEACCOUNTS)
         self._policies = informers.informer(NETWORKPOLICIES)
         self._pods = informers.informer(PODS)
-        for informer in (self._namespaces, self._accounts, self._policies, self._pods):
+        for informer in (self._namespaces, self._accounts, self._policies):
             informer.add_handler(self._object_changed)
         self._nodes = informers.informer(NODES)
         self._nodes.add_handler(self._node_changed)
+        self._pods.add_handler(self._owner_changed)
 
     def _object_changed(self, event: str, old: object, new: object) -> None:
+        self._changes.needs_whole = True
         self._dirty.set()
+
+    def _owner_changed(self, event: str, old: object, new: dict[str, Any] | None) -> None:
+        if new is not None:
+            self._changes.note_owner((namespace_of(new), name_of(new)))
+            self._dirty.set()
 
     def _node_changed(
         self, event: str, old: dict[str, Any] | None, new: dict[str, Any] | None
     ) -> None:
         # Only labels matter; a node's status changes all the time.
         if old is None or new is None or labels_of(old) != labels_of(new):
-            self._dirty.set()
+            self._owner_changed(event, old, new)
 
     def _keys_changed(self, keys: tuple[str, ...]) -> None:
+        self._changes.note_keys(self._mirror.items, keys)
         self._dirty.set()
 
     async def run(self) -> None:
@@ -100,6 +113,7 @@ class PolicyController:
         while True:
             self._dirty.clear()
             settled = await self._sync()
+            self._changes.needs_whole |= not settled
             if first and settled:
                 first = False
                 self._on_synced()
@@ -107,11 +121,19 @@ class PolicyController:
                 async with asyncio.timeout(RESYNC_S if settled else RETRY_S):
                     await self._dirty.wait()
             except TimeoutError:
+                self._changes.needs_whole = True
                 continue
             await asyncio.sleep(GATHER_S)
 
-    async def _sync(self) -> bool:
-        """Write what differs; returns False if a write should be retried."""
+    def _plan(self) -> Writes:
+        owners, keys = self._changes.take()
+        items = self._mirror.items
+        if not self._changes.needs_whole:
+            pods = (self._pods.lister.get(*owner) for owner in owners if owner[0])
+            nodes = (self._nodes.lister.get(*owner) for owner in owners if not owner[0])
+            some = Cluster(pods=tuple(filter(None, pods)), nodes=tuple(filter(None, nodes)))
+            return plan(some, {key: items[key] for key in keys})
+        self._changes.needs_whole = False
         cluster = Cluster(
             tuple(self._namespaces.lister.list()),
             tuple(self._accounts.lister.list()),
@@ -119,7 +141,11 @@ class PolicyController:
             tuple(self._pods.lister.list()),
             tuple(self._nodes.lister.list()),
         )
-        writes = plan(cluster, self._mirror.items)
+        return plan(cluster, items)
+
+    async def _sync(self) -> bool:
+        """Write what differs; returns False if a write should be retried."""
+        writes = self._plan()
         settled = True
         for resource in writes.create:
             settled &= await self._try(self._client.create, resource)

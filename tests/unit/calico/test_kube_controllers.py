@@ -17,7 +17,13 @@ from podwire.agents.calico.kubecontrollers.core.conversion import (
 )
 from podwire.agents.calico.kubecontrollers.core.mirroring import Cluster, plan
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
-from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
+from podwire.agents.calico.resources.kinds import (
+    endpoint_name,
+    key_of_resource,
+    new_resource,
+    resource_key,
+    to_stored,
+)
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import KVPair
@@ -304,3 +310,49 @@ def test_a_policy_that_makes_no_sense_is_refused_in_kubernetes_words(
 ) -> None:
     found = NETWORK_POLICY.strategy.validate(policy({"podSelector": {}, **spec}))
     assert [str(error) for error in found] == [text]
+
+
+@pytest.mark.parametrize("pods", [5, 50])
+async def test_a_pod_costs_a_look_at_it_alone(pods: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    looked_at: list[int] = []
+
+    def counting(cluster: Cluster, items: dict[str, Any]) -> Any:
+        looked_at.append(len(cluster.pods) + len(items))
+        return plan(cluster, items)
+
+    def put_endpoint(name: str) -> str:
+        made = endpoint({})
+        made["metadata"]["name"] = endpoint_name("kube-0", "k8s", name)
+        made["spec"]["pod"] = name
+        store.put(key_of_resource(made), to_stored(made))
+        return key_of_resource(made)
+
+    monkeypatch.setattr("podwire.agents.calico.kubecontrollers.policy.plan", counting)
+    store, rng, synced = MemoryDatastore(), random.Random(1), asyncio.Event()
+    async with FakeApi() as api, RestClient(api.config, rng=rng) as client:
+        for number in range(pods):
+            await client.create(
+                PODS, {**POD, "metadata": {**POD["metadata"], "name": f"p{number}"}}
+            )
+        keys = [put_endpoint(f"p{number}") for number in range(1, pods)]
+        informers = SharedInformers(client, LOG)
+        resources = ResourceClient(store, real_clock(), rng)
+        controller = PolicyController(resources, store, informers, LOG, on_synced=synced.set)
+        tasks = [asyncio.create_task(informers.run()), asyncio.create_task(controller.run())]
+        try:
+            await until(synced.is_set, "all is compared")
+            # The endpoint comes after its pod; what the first comparison wrote is back by then.
+            late = put_endpoint("p0")
+            await until(lambda: b'"app":"a"' in store.raw(late), "it has the labels")
+            looked_at.clear()
+            pod = await client.get(PODS, "shop", "p1")
+            await client.update(
+                PODS, {**pod, "metadata": {**pod["metadata"], "labels": {"x": "y"}}}
+            )
+            await until(lambda: b'"x":"y"' in store.raw(keys[0]), "the label is mirrored")
+            # The pod and its endpoint, and perhaps the two that were written before.
+            assert 2 <= max(looked_at) <= 4
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
