@@ -22,25 +22,25 @@ ROOT: Final = Path(__file__).parent
 SOURCE: Final = ROOT / "emulator"
 EMULATOR: Final = Path("podwire", "emulator")
 COMPILED: Final = (
-    *(f"wire/{name}.py" for name in ("arp", "checksum", "ethernet", "icmpv4", "ipip", "ipv4")),
-    *(f"wire/{name}.py" for name in ("tcp", "udp", "vxlan")),
-    *(f"netstack/{name}.py" for name in ("gso", "kernel", "netns", "packet", "skb", "timers")),
-    *(f"netstack/{name}/*.py" for name in ("devices", "flow_cache", "ip", "sock")),
-    *(f"netstack/netfilter/{name}.py" for name in ("rewrite", "walk")),
-    "netstack/netfilter/conntrack/*.py",
+    *(f"net/wire/{name}.py" for name in ("arp", "checksum", "ethernet", "icmpv4", "ipip", "ipv4")),
+    *(f"net/wire/{name}.py" for name in ("tcp", "udp", "vxlan")),
+    *(f"net/stack/{name}.py" for name in ("gso", "kernel", "netns", "packet", "skb", "timers")),
+    *(f"net/stack/{name}/*.py" for name in ("devices", "flow_cache", "ip", "sock")),
+    *(f"net/stack/netfilter/{name}.py" for name in ("rewrite", "walk")),
+    "net/stack/netfilter/conntrack/*.py",
 )
 # Among those: text, and errors.py, for mypyc derives no class from OSError.
 LEFT_OUT: Final = ("__init__.py", "command.py", "render.py", "errors.py")
 # All that they import; mypy need not read the rest.
-READ: Final = ("addr.py", "errors.py", "wire/*.py", "netstack/**/*.py")
+READ: Final = ("base/errors.py", "net/addr.py", "net/wire/*.py", "net/stack/**/*.py")
 SETUP: Final = """
 import sys
 from mypyc.build import mypycify
 from setuptools import setup
 modules = mypycify(sys.argv[2:], opt_level="2", debug_level="0", multi_file=True,
-                   group_name="podwire.emulator.netstack.compiled")
+                   group_name="podwire.emulator.net.stack.compiled")
 for module in modules:
-    module.include_dirs.append("build/podwire/emulator/netstack")
+    module.include_dirs.append("build/podwire/emulator/net/stack")
 setup(packages=[], ext_modules=modules, script_args=["-q", "build_ext", "-i", "-j", sys.argv[1]])
 """
 
@@ -57,7 +57,7 @@ def compile_in(folder: Path) -> list[Path]:
         copy = folder / EMULATOR / path.relative_to(SOURCE)
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(path, copy)
-    for package in (EMULATOR, EMULATOR.parent):
+    for package in (EMULATOR, EMULATOR.parent, EMULATOR / "base", EMULATOR / "net"):
         (folder / package / "__init__.py").touch()
     command = [sys.executable, "-c", SETUP, str(os.cpu_count() or 1), *map(str, sources())]
     if subprocess.run(command, cwd=folder, check=False).returncode:

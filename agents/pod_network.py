@@ -18,8 +18,8 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, Self
 
 from podwire.agents.kubelet.config import ROUTE_CREATED
-from podwire.emulator.errors import UsageError
-from podwire.emulator.wire import vxlan
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.wire import vxlan
 
 if TYPE_CHECKING:
     import argparse
@@ -34,15 +34,15 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.cluster.fields import Fields
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.runtime.clock import Clock
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
-    from podwire.emulator.shell.context import Command
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.userland.shell.context import Command
     from podwire.etcd.client import EtcdClient
     from podwire.etcd.core.access import EtcdAccess
 

@@ -21,7 +21,7 @@ def main(argv: list[str] | None = None) -> int:
     if not os.path.exists(__spec__.cached or ""):
         # Python has just imported this module and kept no bytecode: because of
         # PYTHONDONTWRITEBYTECODE, or because it may not write there.
-        from podwire.emulator.cluster.cache_files import keep_bytecode
+        from podwire.emulator.base.files.cache_files import keep_bytecode
 
         keep_bytecode()
     from podwire.emulator.cli.main import main as run

@@ -3,7 +3,7 @@
     python3 -m podwire.healthcheck
 
 It runs often, so it imports nothing else of Podwire.  The role answers at the unix socket
-``$PODWIRE_HEALTH`` when it is ready (emulator/runtime/health.py).
+``$PODWIRE_HEALTH`` when it is ready (emulator/host/sockets/health.py).
 
 An engine checks at one interval for all time, which must be short: other roles wait for the first
 answer.  So that later checks cost nothing, they last long.

@@ -19,6 +19,8 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire import moved
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from types import CodeType, ModuleType
@@ -34,6 +36,7 @@ def _moved(room: str, modules: dict[str, str]) -> dict[str, str]:
 # What README.md and ARCHITECTURE.md of the first release named, or had classes of.
 MOVED: Final = (
     _moved("emulator.netstack", {"fib": "ip.fib", "flows": "flow_cache.cache"})
+    | _moved("emulator.net.stack", {"fib": "ip.fib", "flows": "flow_cache.cache"})
     | _moved(
         "agents.bird",
         {
@@ -95,15 +98,26 @@ MOVED_CLASSES: Final[dict[str, tuple[str, ...]]] = {
 }
 
 
+def _follow_moves(name: str) -> str:
+    """Return today's name of a module of release 0.2.0."""
+    package = name
+    while package and package not in moved.MOVED:
+        package = package.rpartition(".")[0]
+    if not package or (package != name and moved.MOVED[package].startswith(f"{package}.")):
+        return name
+    return moved.MOVED[package] + name.removeprefix(package)
+
+
 def find(name: str) -> ModuleSpec | None:
     """The spec of an old name; None if it is none, or names nothing any more."""
     old = name.removeprefix(_TODAY)
     if old == name and old.partition(".")[0] not in ROOTS:
         return None
-    if old != name and old not in MOVED:
-        return None
-    today = _TODAY + MOVED.get(old, old)
-    members = MOVED_CLASSES.get(old, ())
+    if old in moved.DISSOLVED:
+        _follow()
+        return ModuleSpec(name, None, is_package=True)
+    today = _TODAY + _follow_moves(MOVED.get(old, old))
+    members = tuple(map(_follow_moves, MOVED_CLASSES.get(old, ())))
     if today.startswith(f"{_TODAY}{old}."):  # the module has become a package: it stands for both
         members = (today.removeprefix(_TODAY),)
         today = _TODAY + old

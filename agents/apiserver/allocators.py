@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import Prefix
-from podwire.emulator.errors import ExhaustedError
+from podwire.emulator.base.errors import ExhaustedError
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     import random

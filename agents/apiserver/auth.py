@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.config import UserInfo
-from podwire.emulator.apimachinery.objects import dig, items
-from podwire.emulator.apimachinery.status import bad_request, unauthorized
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.status import bad_request, unauthorized
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import User
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import User
 
     class SignedTokens(Protocol):
         """Checks tokens that are not listed."""

@@ -1,4 +1,4 @@
-"""Many writes of a kubelet in one request; ``kubeclient/batches.py`` sends them.
+"""Many writes of a kubelet in one request; ``kube/client/batches.py`` sends them.
 
 The body is a list of [method, path, content type, body] in msgpack, the answer one of [status,
 headers, body].  Each is authorized, admitted and stored as if it had come alone.
@@ -15,8 +15,8 @@ from aiohttp import web
 from podwire.agents.apiserver import body as bodies
 from podwire.agents.apiserver.inner_request import inner_request
 from podwire.agents.apiserver.negotiate import JSON, respond
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.kubeclient.batches import BATCH_TYPE, BATCHED, MAX_REQUESTS
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.client.batches import BATCH_TYPE, BATCHED, MAX_REQUESTS
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -9,22 +9,22 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
 from podwire.agents.apiserver.definitions import protobuf_decoder, shapes
 from podwire.agents.apiserver.negotiate import JSON, PROTOBUF, YAML
-from podwire.emulator.apimachinery import strict
-from podwire.emulator.apimachinery.gotext import quote
-from podwire.emulator.apimachinery.status import (
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.kube.apimachinery import strict
+from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
     too_large,
     unsupported_media_type,
 )
-from podwire.emulator.errors import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from aiohttp import web
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 ACCEPTED: Final = (JSON, YAML, PROTOBUF)
 VALIDATIONS: Final = ("Ignore", "Warn", "Strict")
@@ -69,7 +69,7 @@ def decode(data: bytes, media: str, schema: str, kind: str) -> Any:
         if media == YAML:
             import yaml
 
-            from podwire.emulator.runtime.yamlloader import FastLoader, check_structure
+            from podwire.emulator.base.files.yamlloader import FastLoader, check_structure
 
             try:
                 check_structure(data, strict.MAX_VALUES)

@@ -7,28 +7,28 @@ import ipaddress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.cache import object_key
-from podwire.emulator.apimachinery.convert import to_storage
-from podwire.emulator.apimachinery.kinds.apiextensions.customresourcedefinition import (
+from podwire.emulator.kube.apimachinery.convert import to_storage
+from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
-from podwire.emulator.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
-from podwire.emulator.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
-from podwire.emulator.apimachinery.kinds.core.namespace import KIND as NAMESPACE
-from podwire.emulator.apimachinery.kinds.core.service import KIND as SERVICE
-from podwire.emulator.apimachinery.kinds.discovery.endpointslice import KIND as ENDPOINT_SLICE
-from podwire.emulator.apimachinery.kinds.scheduling.priorityclass import KIND as PRIORITY_CLASS
-from podwire.emulator.apimachinery.kinds.scheduling.priorityclass import SYSTEM_CLASSES
-from podwire.emulator.apimachinery.lifecycle import prepare_create
-from podwire.emulator.apimachinery.objects import copy_json, dump_json, name_of, namespace_of
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
+from podwire.emulator.kube.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
+from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
+from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.kinds.discovery.endpointslice import KIND as ENDPOINT_SLICE
+from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import KIND as PRIORITY_CLASS
+from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import SYSTEM_CLASSES
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
+from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
 # kubernetesservice controller interval.

@@ -26,12 +26,17 @@ from podwire.agents.apiserver.config import (
 )
 from podwire.agents.apiserver.revisions import Revisions
 from podwire.agents.apiserver.watchers import Watchers
-from podwire.emulator.apimachinery.fieldselector import selectable_fields
-from podwire.emulator.apimachinery.objects import dump_json, parse_json
-from podwire.emulator.apimachinery.status import expired, internal, too_large_revision, unavailable
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.memory import trim
-from podwire.emulator.runtime.notices import level_of
+from podwire.emulator.base.cpython.memory import trim
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.fieldselector import selectable_fields
+from podwire.emulator.kube.apimachinery.objects import dump_json, parse_json
+from podwire.emulator.kube.apimachinery.status import (
+    expired,
+    internal,
+    too_large_revision,
+    unavailable,
+)
 
 if TYPE_CHECKING:
     import logging
@@ -40,8 +45,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.lists import Selection
     from podwire.agents.apiserver.store import Change, Store, Stored, Written
     from podwire.agents.apiserver.watchers import Deliver
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
 PREFIX: Final = b"/registry/"

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
 class Call(NamedTuple):

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.health import reaches_etcd
 from podwire.agents.apiserver.negotiate import respond
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.kinds.core.componentstatus import KIND as COMPONENTSTATUS
-from podwire.emulator.apimachinery.objects import Obj, name_of
-from podwire.emulator.apimachinery.table import TableOptions, table
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.componentstatus import KIND as COMPONENTSTATUS
+from podwire.emulator.kube.apimachinery.objects import Obj, name_of
+from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Sequence

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
-from podwire.emulator.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S
+from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # The real server's default of --max-request-body-bytes (3 MiB).
 MAX_BODY_BYTES: Final = 3 * 1024 * 1024
@@ -108,7 +108,7 @@ class ApiServerConfig:
     bindings allow him.  ``definitions`` are CustomResourceDefinitions that exist from the start.
     For API groups whose objects belong to another program, ``storage_roots`` has their place in
     etcd and ``admissions`` their validation, both by group.  ``kinds`` are modules with kinds
-    beside the built-in ones (emulator/apimachinery/kinds/table.py).  ``era`` is the time whose
+    beside the built-in ones (emulator/kube/apimachinery/kinds/table.py).  ``era`` is the time whose
     versions of kinds it serves.
     """
 

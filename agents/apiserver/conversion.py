@@ -11,18 +11,18 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.admission.calls import CallError
-from podwire.emulator.apimachinery.convert import from_storage
-from podwire.emulator.apimachinery.lifecycle import new_uid
-from podwire.emulator.apimachinery.objects import dig, dump_json
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.lifecycle import new_uid
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Awaitable, Callable, Iterable
 
     from podwire.agents.apiserver.admission.calls import WebhookCalls
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
     Hooks = tuple[Callable[[Iterable[Obj]], Awaitable[None]], Callable[[Obj], Obj]]
 

@@ -11,21 +11,34 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.definitions import common_fields, metadata_types, shapes
-from podwire.emulator.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.apimachinery.objects import copy_json, dig, dump_json, items, name_of, sub
-from podwire.emulator.apimachinery.resources import SCALE, STATUS, Registry, ResourceType, Strategy
-from podwire.emulator.apimachinery.schemarules import has_rules, with_rules
-from podwire.emulator.apimachinery.schemashapes import schema_shapes
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.apimachinery.structural import fill_in, prune, unknown_fields, validate
-from podwire.emulator.apimachinery.times import age, rfc3339
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.objects import (
+    copy_json,
+    dig,
+    dump_json,
+    items,
+    name_of,
+    sub,
+)
+from podwire.emulator.kube.apimachinery.resources import (
+    SCALE,
+    STATUS,
+    Registry,
+    ResourceType,
+    Strategy,
+)
+from podwire.emulator.kube.apimachinery.schemarules import has_rules, with_rules
+from podwire.emulator.kube.apimachinery.schemashapes import schema_shapes
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.structural import fill_in, prune, unknown_fields, validate
+from podwire.emulator.kube.apimachinery.times import age, rfc3339
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.apiserver.config import StorageRoot
     from podwire.agents.apiserver.conversion import Converter
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 
 def _advise(obj: Obj) -> list[str]:

@@ -27,20 +27,20 @@ from podwire.agents.apiserver.server import ApiServer
 from podwire.agents.apiserver.services import ServiceAddresses
 from podwire.agents.apiserver.sharing import Threads
 from podwire.agents.apiserver.tokens import ServiceAccountTokens
-from podwire.emulator.apimachinery.kinds.apiextensions.customresourcedefinition import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import ETCD
+from podwire.emulator.host.sockets.guard import FOR_ALL
+from podwire.emulator.host.sockets.listener import BACKLOG, UNIX_BACKLOG, listen_tcp
+from podwire.emulator.host.sockets.own_servers import OwnServers
+from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
-from podwire.emulator.apimachinery.kinds.authentication.tokenreview import KIND as TOKEN_REVIEW
-from podwire.emulator.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S, evicted_after
-from podwire.emulator.apimachinery.kinds.core.service import KIND as SERVICE
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.release import VERSION
-from podwire.emulator.apimachinery.resources import Registry
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.guard import FOR_ALL
-from podwire.emulator.runtime.listener import BACKLOG, UNIX_BACKLOG, listen_tcp
-from podwire.emulator.runtime.notices import ETCD
-from podwire.emulator.runtime.own_servers import OwnServers
+from podwire.emulator.kube.apimachinery.kinds.authentication.tokenreview import KIND as TOKEN_REVIEW
+from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S, evicted_after
+from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.release import VERSION
+from podwire.emulator.kube.apimachinery.resources import Registry
 
 if TYPE_CHECKING:
     import socket
@@ -51,8 +51,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.inside import InsideAccess
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.store import Store
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Idle client connections are closed after this long; kubectl and agents reconnect by themselves.
 KEEP_ALIVE_S = 300.0
@@ -147,7 +147,7 @@ async def serve_at(
     """Serve objects of any store at any site until cancelled."""
     kinds = load_kinds(config.kinds)
     if config.era != "modern":
-        from podwire.emulator.apimachinery.kinds.releases import kinds_of
+        from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
 
         kinds = kinds_of(config.era, kinds)
     if config.evict_after_s != EVICTION_TOLERATION_S:

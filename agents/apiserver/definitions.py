@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.protobuf import Decoder
-from podwire.emulator.apimachinery.schemashapes import ROOT
-from podwire.emulator.apimachinery.shapes import Shapes
+from podwire.emulator.kube.apimachinery.schemashapes import ROOT
+from podwire.emulator.kube.apimachinery.shapes import Shapes
 
 if TYPE_CHECKING:
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 _DATA: Final = Path(__file__).parent / "data"
 

@@ -10,13 +10,13 @@ from aiohttp import web
 from podwire.agents.apiserver.aggregation.core.documents import aggregated
 from podwire.agents.apiserver.aggregation.core.groups import in_order, served_here
 from podwire.agents.apiserver.negotiate import JSON, accepted, respond
-from podwire.emulator.apimachinery.objects import dump_json
-from podwire.emulator.apimachinery.status import no_such_path
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.aggregation.services import Aggregation
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 GROUP: Final = "apidiscovery.k8s.io"
 _AGGREGATED: Final = frozenset(

@@ -6,7 +6,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.store import Change, Stored, Written
-from podwire.emulator.apimachinery.status import unavailable
+from podwire.emulator.kube.apimachinery.status import unavailable
 from podwire.etcd.client import (
     Code,
     Delete,

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver import body as bodies
 from podwire.agents.apiserver.negotiate import JSON, respond
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.kinds.core.event import KIND as EVENT
-from podwire.emulator.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.event import KIND as EVENT
+from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from aiohttp import web

@@ -5,17 +5,17 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.apimachinery import disruptions
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.apimachinery.kinds.policy.poddisruptionbudget import KIND as BUDGET
-from podwire.emulator.apimachinery.objects import Obj, dig, items, name_of, sub
-from podwire.emulator.apimachinery.times import rfc3339
+from podwire.emulator.kube.apimachinery import disruptions
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.kinds.policy.poddisruptionbudget import KIND as BUDGET
+from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.request import Asked
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.lifecycle import DeleteOptions
+    from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
 
 # Attempts while others change the pod or its budget, and the pause after one (EvictionsRetry).
 TRIES: Final = 20

@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.negotiate import JSON
 from podwire.agents.apiserver.sharing import in_parts
-from podwire.emulator.apimachinery.convert import from_storage
-from podwire.emulator.apimachinery.objects import dump_json
-from podwire.emulator.apimachinery.status import bad_request
-from podwire.emulator.apimachinery.table import TableOptions, partial_metadata, rows, table
+from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import bad_request
+from podwire.emulator.kube.apimachinery.table import TableOptions, partial_metadata, rows, table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.apiserver.cache import Entry, Event
     from podwire.agents.apiserver.negotiate import Accepted
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 META: Final = "meta.k8s.io"
 OBJECT_KINDS: Final = frozenset(

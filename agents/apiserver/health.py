@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.store import Store

@@ -1,4 +1,4 @@
-"""The connections on which kubelets renew their Leases; ``kubeclient/heartbeats.py`` makes them.
+"""The connections on which kubelets renew their Leases; ``kube/client/heartbeats.py`` makes them.
 
 Each line is served as a PATCH of the Lease by the connection's user.  One that changes only the
 time is stored at once, if nobody would be asked about it and nobody manages the Lease's fields.
@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 import orjson
 
 from podwire.agents.apiserver.inner_request import inner_request
-from podwire.emulator.apimachinery.kinds.coordination.lease import KIND as LEASE
-from podwire.emulator.apimachinery.status import StatusError, bad_request
-from podwire.emulator.kubeclient.heartbeats import DONE, LEASES_OF_NODES, UPGRADED
-from podwire.emulator.runtime.taken_over import taken_over
+from podwire.emulator.kube.apimachinery.kinds.coordination.lease import KIND as LEASE
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
+from podwire.emulator.kube.client.heartbeats import DONE, LEASES_OF_NODES, UPGRADED
+from podwire.emulator.net.aio.taken_over import taken_over
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
     Handle = Callable[[web.BaseRequest, UserInfo], Awaitable[web.StreamResponse]]
 

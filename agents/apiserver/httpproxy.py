@@ -1,7 +1,7 @@
 """``pods|services|nodes/NAME/proxy/PATH``: HTTP through the API server into the cluster.
 
 NAME may be ``scheme:name:port``.  A node's own requests go to its kubelet; those for pods and
-services go through the kubelet of the pod's node (agents/kubelet/http_proxy.py).
+services go through the kubelet of the pod's node (agents/kubelet/api/http_proxy.py).
 Source: k8s.io/kubernetes pkg/registry/core/{pod,service,node}, k8s.io/apimachinery util/proxy.
 """
 
@@ -14,16 +14,16 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.agents.apiserver.nodeproxy import next_piece
-from podwire.emulator.apimachinery.objects import dig, items
-from podwire.emulator.apimachinery.proxiedlinks import Behind
-from podwire.emulator.apimachinery.status import StatusError, bad_request
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.nodeproxy import NodeProxy
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 _NOT_PASSED_ON: Final = frozenset(
     (
@@ -31,8 +31,9 @@ _NOT_PASSED_ON: Final = frozenset(
         *("trailer", "transfer-encoding", "upgrade", "content-length", "authorization", "host"),
     )
 )
-# Headers of requests to webhooks, for the kubelet that sends them (agents/kubelet/http_proxy.py):
-# the name that the certificate has to be for, and who may have signed it (PEM as Base64 in pieces).
+# Headers of requests to webhooks, for the kubelet that sends them
+# (agents/kubelet/api/http_proxy.py): the name that the certificate has to be for, and who may have
+# signed it (PEM as Base64 in pieces).
 SERVER_NAME: Final = "Podwire-Server-Name"
 AUTHORITIES: Final = "Podwire-Authorities"
 # A longer page keeps its links as they are; upstream holds any page in memory.

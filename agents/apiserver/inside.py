@@ -19,11 +19,11 @@ from podwire.agents.apiserver.inner_request import inner_request
 from podwire.agents.apiserver.lists import Selection
 from podwire.agents.apiserver.sharing import select
 from podwire.agents.apiserver.watching import Watcher
-from podwire.emulator.apimachinery.convert import from_storage
-from podwire.emulator.apimachinery.status import StatusError, expired
-from podwire.emulator.kubeclient.answers import WatchEvent
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.rest import (
+from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.status import StatusError, expired
+from podwire.emulator.kube.client.answers import WatchEvent
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.rest import (
     LIST_PAGE,
     REQUEST_TIMEOUT_S,
     ObjectList,
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.aggregation.services import Aggregation
     from podwire.agents.apiserver.cache import Cache, Entry
     from podwire.agents.apiserver.server import ApiServer
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry, ResourceType
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.rest import WatchBatch
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import WatchBatch
 
 
 class _Served(NamedTuple):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.apimachinery.objects import dig, name_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 NAMESPACE: Final = "kube-system"
 NAME: Final = "kube-dns"

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.cache import object_key
 from podwire.agents.apiserver.services import cluster_ips
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.apimachinery.kinds.core.service import KIND as SERVICE
-from podwire.emulator.apimachinery.kinds.networking import ipaddress, servicecidr
-from podwire.emulator.apimachinery.lifecycle import prepare_create
-from podwire.emulator.apimachinery.objects import dig, dump_json
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.kinds.networking import ipaddress, servicecidr
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     import random
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.cache import Cache, Entry
     from podwire.agents.apiserver.store import Store, Written
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Keys of one transaction; etcd's --max-txn-ops is 128.
 MAX_BATCH: Final = 100

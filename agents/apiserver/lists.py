@@ -10,17 +10,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.apiserver.config import MAX_LIST_SNAPSHOTS
 from podwire.agents.apiserver.sharing import select
-from podwire.emulator.apimachinery import fieldselector, labels
-from podwire.emulator.apimachinery.objects import dig
-from podwire.emulator.apimachinery.status import bad_request, expired
+from podwire.emulator.kube.apimachinery import fieldselector, labels
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.status import bad_request, expired
 
 if TYPE_CHECKING:
     import random
 
     from podwire.agents.apiserver.cache import Bucket, Entry
     from podwire.agents.apiserver.call import Call
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 _BAD_TOKEN = "invalid continue token: continue key is not valid"
 _TOO_OLD = (

@@ -13,11 +13,11 @@ import aiohttp
 from podwire.agents.apiserver.lists import Selection
 from podwire.agents.apiserver.negotiate import respond
 from podwire.agents.apiserver.sharing import select
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.kinds.core.node import KIND as NODE
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.apimachinery.objects import Obj, dig, items, name_of
-from podwire.emulator.apimachinery.table import TableOptions, table
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of
+from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

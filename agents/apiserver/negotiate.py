@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from aiohttp import web
 
 from podwire.agents.apiserver.config import GZIP, GZIP_ABOVE_BYTES
-from podwire.emulator.apimachinery.objects import dump_json
-from podwire.emulator.apimachinery.status import not_acceptable
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import not_acceptable
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -11,8 +11,8 @@ import aiohttp
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
 from podwire.agents.apiserver.streaming import stream
-from podwire.emulator.apimachinery.objects import dig, items
-from podwire.emulator.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 
 if TYPE_CHECKING:
     import logging
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.objects import Objects
     from podwire.agents.apiserver.streaming import Write
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry
 
 UNDERLAY: Final = "podwire.dev/underlay"
 KUBELET_PORT: Final = 10250

@@ -13,18 +13,18 @@ from podwire.agents.apiserver.definitions import with_types
 from podwire.agents.apiserver.ip_addresses import IpAddresses
 from podwire.agents.apiserver.quotas import NamespaceLimits
 from podwire.agents.apiserver.sharing import Threads
-from podwire.emulator.apimachinery import serverside
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.convert import from_storage, to_storage
-from podwire.emulator.apimachinery.fielderrors import ErrorKind, FieldError
-from podwire.emulator.apimachinery.kinds.apiextensions.customresourcedefinition import (
+from podwire.emulator.kube.apimachinery import serverside
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
+from podwire.emulator.kube.apimachinery.fielderrors import ErrorKind, FieldError
+from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )
-from podwire.emulator.apimachinery.kinds.core.event import KIND as EVENT
-from podwire.emulator.apimachinery.kinds.core.namespace import KIND as NAMESPACE
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.apimachinery.kinds.core.service import KIND as SERVICE
-from podwire.emulator.apimachinery.lifecycle import (
+from podwire.emulator.kube.apimachinery.kinds.core.event import KIND as EVENT
+from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.lifecycle import (
     DeleteOptions,
     Deletion,
     InvalidObjectError,
@@ -34,8 +34,15 @@ from podwire.emulator.apimachinery.lifecycle import (
     prepare_create,
     prepare_update,
 )
-from podwire.emulator.apimachinery.objects import Obj, copy_json, dig, dump_json, items, name_of
-from podwire.emulator.apimachinery.times import rfc3339
+from podwire.emulator.kube.apimachinery.objects import (
+    Obj,
+    copy_json,
+    dig,
+    dump_json,
+    items,
+    name_of,
+)
+from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
     import random
@@ -48,7 +55,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import Admission, StorageRoot
     from podwire.agents.apiserver.services import Reservation, ServiceAddresses
     from podwire.agents.apiserver.store import Store, Stored, Written
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
     _Writing = Awaitable[Written]
     _T = TypeVar("_T")

@@ -13,13 +13,13 @@ from aiohttp import web
 from podwire.agents.apiserver import definitions
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.negotiate import JSON, respond
-from podwire.emulator.apimachinery.status import no_such_path
+from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.apiserver.crds import Definitions
-    from podwire.emulator.apimachinery.resources import Registry
+    from podwire.emulator.kube.apimachinery.resources import Registry
 
 # The name asked for has an @, which Go's MIME parser refuses in an answer (kube-openapi mimePb).
 V2_PROTOBUF: Final = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"

@@ -5,12 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.definitions import shapes
-from podwire.emulator.apimachinery import jsonpatches, mergepatch, strategic, strict
-from podwire.emulator.apimachinery.status import StatusError, bad_request, unsupported_media_type
+from podwire.emulator.kube.apimachinery import jsonpatches, mergepatch, strategic, strict
+from podwire.emulator.kube.apimachinery.status import (
+    StatusError,
+    bad_request,
+    unsupported_media_type,
+)
 
 if TYPE_CHECKING:
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 JSON_PATCH: Final = "application/json-patch+json"
 MERGE: Final = "application/merge-patch+json"

@@ -22,7 +22,7 @@ from podwire.agents.apiserver.spdy import (
     StreamOpened,
     StreamReset,
 )
-from podwire.emulator.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -12,12 +12,12 @@ import datetime
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
     Tables = Mapping[str, Mapping[str, tuple[str, str, str]]]
 

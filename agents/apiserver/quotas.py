@@ -7,20 +7,20 @@ import contextlib
 import weakref
 from typing import TYPE_CHECKING
 
-from podwire.emulator.apimachinery import limitranger, quota
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.kinds.core.limitrange import KIND as LIMIT_RANGE
-from podwire.emulator.apimachinery.kinds.core.pod import qos_class
-from podwire.emulator.apimachinery.kinds.core.resourcequota import KIND as RESOURCE_QUOTA
-from podwire.emulator.apimachinery.objects import copy_json, name_of
+from podwire.emulator.kube.apimachinery import limitranger, quota
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.limitrange import KIND as LIMIT_RANGE
+from podwire.emulator.kube.apimachinery.kinds.core.pod import qos_class
+from podwire.emulator.kube.apimachinery.kinds.core.resourcequota import KIND as RESOURCE_QUOTA
+from podwire.emulator.kube.apimachinery.objects import copy_json, name_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from contextlib import AbstractAsyncContextManager
 
     from podwire.agents.apiserver.cache import Cache
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 # Kinds whose objects may come to use more by a change; of the others only new ones are judged.
 _CHANGING = ("persistentvolumeclaims", "services")

@@ -15,14 +15,14 @@ from podwire.agents.apiserver.lists import ListPages, Selection
 from podwire.agents.apiserver.negotiate import YAML, accepted, respond
 from podwire.agents.apiserver.patching import APPLY, PATCH_TYPES, apply_patch
 from podwire.agents.apiserver.sharing import select
-from podwire.emulator.apimachinery import serverside
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.fielderrors import Text, invalid, required
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.apimachinery.lifecycle import DeleteOptions, delete_options
-from podwire.emulator.apimachinery.objects import Obj, apart, dig, dump_json, name_of
-from podwire.emulator.apimachinery.times import rfc3339
-from podwire.emulator.kubeclient.rest import EVENT_BATCH
+from podwire.emulator.kube.apimachinery import serverside
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.fielderrors import Text, invalid, required
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, delete_options
+from podwire.emulator.kube.apimachinery.objects import Obj, apart, dig, dump_json, name_of
+from podwire.emulator.kube.apimachinery.times import rfc3339
+from podwire.emulator.kube.client.rest import EVENT_BATCH
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.request import Asked
     from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
 class Rest:

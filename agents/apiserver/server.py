@@ -14,10 +14,13 @@ from podwire.agents.apiserver.computed import Computed
 from podwire.agents.apiserver.heartbeats import Heartbeats
 from podwire.agents.apiserver.metrics import Metrics
 from podwire.agents.apiserver.negotiate import accepted, indent, respond
-from podwire.emulator.apimachinery.kinds.core.binding import KIND as BINDING
-from podwire.emulator.apimachinery.lifecycle import new_uid
-from podwire.emulator.apimachinery.objects import sub
-from podwire.emulator.apimachinery.status import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.open_files import is_exhausted
+from podwire.emulator.base.stretches import Measured, StepClock
+from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
+from podwire.emulator.kube.apimachinery.lifecycle import new_uid
+from podwire.emulator.kube.apimachinery.objects import sub
+from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
     internal,
@@ -25,11 +28,8 @@ from podwire.emulator.apimachinery.status import (
     no_such_path,
     unavailable,
 )
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.batches import BATCH_PATH
-from podwire.emulator.kubeclient.heartbeats import PROTOCOL as HEARTBEATS
-from podwire.emulator.runtime.open_files import is_exhausted
-from podwire.emulator.runtime.stretches import Measured, StepClock
+from podwire.emulator.kube.client.batches import BATCH_PATH
+from podwire.emulator.kube.client.heartbeats import PROTOCOL as HEARTBEATS
 
 if TYPE_CHECKING:
     import logging
@@ -47,8 +47,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.rest import Rest
     from podwire.agents.apiserver.tokens import ServiceAccountTokens
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # A request that holds the event loop for longer is named in the log.
 MAX_STRETCH_S: Final = 0.25

@@ -5,24 +5,31 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.apiserver.allocators import ip_pool, port_pool
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.apimachinery import fielderrors as fe
-from podwire.emulator.apimachinery.gotext import string_list
-from podwire.emulator.apimachinery.kinds.core.servicevalidation import (
+from podwire.emulator.base.errors import ExhaustedError, UsageError
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.gotext import string_list
+from podwire.emulator.kube.apimachinery.kinds.core.servicevalidation import (
     has_health_check,
     validate_service,
 )
-from podwire.emulator.apimachinery.objects import copy_json, dig, items, name_of, namespace_of, sub
-from podwire.emulator.apimachinery.status import StatusError, internal, invalid
-from podwire.emulator.errors import ExhaustedError, UsageError
+from podwire.emulator.kube.apimachinery.objects import (
+    copy_json,
+    dig,
+    items,
+    name_of,
+    namespace_of,
+    sub,
+)
+from podwire.emulator.kube.apimachinery.status import StatusError, internal, invalid
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable
 
     from podwire.agents.apiserver.allocators import Pool
-    from podwire.emulator.apimachinery.lifecycle import InvalidObjectError
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.lifecycle import InvalidObjectError
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 _WITH_PORTS = ("NodePort", "LoadBalancer")
 

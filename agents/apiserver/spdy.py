@@ -11,7 +11,7 @@ from __future__ import annotations
 import zlib
 from typing import Final, NamedTuple
 
-from podwire.emulator.errors import PeerError
+from podwire.emulator.base.errors import PeerError
 
 SYN_STREAM, SYN_REPLY, RST_STREAM, PING, GOAWAY = 1, 2, 3, 6, 7
 FLAG_FIN: Final = 1

@@ -16,7 +16,7 @@ from aiohttp import web
 from yarl import URL
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -16,13 +16,13 @@ from podwire.agents.apiserver.spdy import (
     StreamOpened,
     StreamReset,
 )
-from podwire.emulator.apimachinery.objects import dump_json
-from podwire.emulator.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.nodeproxy import NodeProxy, Target
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # The oldest one has a text where the others have a Status.
 OLDEST: Final = "channel.k8s.io"

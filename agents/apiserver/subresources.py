@@ -10,15 +10,15 @@ from podwire.agents.apiserver.evictions import evict
 from podwire.agents.apiserver.negotiate import accepted, respond
 from podwire.agents.apiserver.patching import PATCH_TYPES, apply_patch
 from podwire.agents.apiserver.tokens import DEFAULT_SECONDS, ISSUER
-from podwire.emulator.apimachinery import fielderrors as fe
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.kinds.core.binding import KIND as BINDING
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.apimachinery.labels import format_label_selector, format_labels
-from podwire.emulator.apimachinery.lifecycle import delete_options
-from podwire.emulator.apimachinery.objects import Obj, copy_json, dig, items, name_of, sub
-from podwire.emulator.apimachinery.resources import ResourceType
-from podwire.emulator.apimachinery.times import rfc3339
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
+from podwire.emulator.kube.apimachinery.lifecycle import delete_options
+from podwire.emulator.kube.apimachinery.objects import Obj, copy_json, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.resources import ResourceType
+from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
     from aiohttp import web

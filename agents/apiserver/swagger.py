@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from podwire.agents.apiserver import definitions
 from podwire.agents.apiserver.config import GZIP
-from podwire.emulator.apimachinery.objects import Obj, dump_json, items
-from podwire.emulator.apimachinery.release import VERSION
+from podwire.emulator.kube.apimachinery.objects import Obj, dump_json, items
+from podwire.emulator.kube.apimachinery.release import VERSION
 
 KIND: Final = "x-kubernetes-group-version-kind"
 VERBS: Final = ("get", "put", "post", "delete", "patch")

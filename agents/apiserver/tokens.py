@@ -14,12 +14,12 @@ import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import UserInfo
-from podwire.emulator.apimachinery import fielderrors as fe
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.lifecycle import new_uid
-from podwire.emulator.apimachinery.objects import dig, dump_json
-from podwire.emulator.apimachinery.times import rfc3339
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.lifecycle import new_uid
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json
+from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
     import random
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from cryptography.hazmat.primitives.asymmetric import ec
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
     # plural, namespace, name → the object, None where there is none.
     Peek = Callable[[str, str, str], Obj | None]

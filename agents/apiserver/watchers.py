@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.cache import Entry, Event
     from podwire.agents.apiserver.lists import Selection
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
     # Gets each event, and None when history is lost or at the end.
     Deliver = Callable[[Event | None], None]

@@ -14,9 +14,9 @@ from podwire.agents.apiserver.config import (
 )
 from podwire.agents.apiserver.sharing import in_parts
 from podwire.agents.apiserver.streaming import stream
-from podwire.emulator.apimachinery.objects import dump_json
-from podwire.emulator.apimachinery.status import StatusError, bad_request, expired
-from podwire.emulator.runtime.ticks import next_tick
+from podwire.emulator.base.ticks import next_tick
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, expired
 
 if TYPE_CHECKING:
     import random

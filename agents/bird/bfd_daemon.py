@@ -21,9 +21,9 @@ from podwire.agents.bird.core.monitoring.bfd import (
     BfdSession,
 )
 from podwire.agents.bird.ctl.core.show_daemon import BfdRow
-from podwire.emulator.addr import format_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.held_ports import HeldPorts
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.udp.held_ports import HeldPorts
 
 if TYPE_CHECKING:
     import logging
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.bird.core.events import Event
-    from podwire.emulator.runtime.guard import Guard, Senders
+    from podwire.emulator.host.sockets.guard import Guard, Senders
 
 # RFC 5881 §5: the TTL packets are sent with; over one hop others are not accepted.
 TTL: Final = 255

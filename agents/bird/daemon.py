@@ -17,9 +17,9 @@ from podwire.agents.bird.core.events import Dial, Event, HangUp, PeerListChanged
 from podwire.agents.bird.pending import PendingConnections
 from podwire.agents.bird.tcp import dial_tcp, protect_accepted, reason_of, set_md5
 from podwire.agents.bird.transport import TcpConnection
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.listener import BACKLOG
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.listener import BACKLOG
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     import logging

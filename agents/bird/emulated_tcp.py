@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.bird.core.config import BGP_PORT
-from podwire.emulator.addr import format_ip
-from podwire.emulator.runtime.listener import BACKLOG
+from podwire.emulator.host.sockets.listener import BACKLOG
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import asyncio
@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.core.events import Dial
     from podwire.agents.bird.transport import TcpConnection
-    from podwire.emulator.netstack.sock.listener import TcpListener
-    from podwire.emulator.runtime.stack import StackNetwork, StackServer
+    from podwire.emulator.net.aio.stack import StackNetwork, StackServer
+    from podwire.emulator.net.stack.sock.listener import TcpListener
 
 
 class EmulatedTcp:

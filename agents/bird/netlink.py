@@ -13,14 +13,14 @@ from podwire.agents.bird.core.machine.kernel import (
     KernelRoute,
 )
 from podwire.agents.bird.core.net import Net
-from podwire.emulator.addr import Prefix
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import NextHop, Route, RouteType
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.netstack.records import AddrInfo, LinkInfo
+    from podwire.emulator.net.stack.records import AddrInfo, LinkInfo
 
 _DESTS = {
     RouteType.UNICAST: Dest.UNICAST,

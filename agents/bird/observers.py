@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.events import Event, MessageTap
     from podwire.agents.bird.core.monitoring.bmp import Ports
     from podwire.agents.bird.core.speaker import Speaker
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 # The delay between two attempts to reach a collector.
 RETRY_S: Final = 5.0

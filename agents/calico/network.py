@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 
 from podwire.agents.pod_network import Network, Ports, require_subnets
-from podwire.emulator.errors import UsageError
-from podwire.emulator.wire import vxlan
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.wire import vxlan
 
 if TYPE_CHECKING:
     import random
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.cluster.fields import Fields
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.net.addr import Prefix
 
 _MILLISECONDS: Final = re.compile(r"([0-9]{1,5})ms")
 # With shorter intervals, late timers on a busy host would make live peers look dead.

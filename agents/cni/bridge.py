@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.result import AddressConf, CniResult, Interface, RouteConf
-from podwire.emulator.addr import Prefix, format_ip, format_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Container, Mapping
 
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
 DEFAULT_ROUTE = Prefix(0, 0)
 # Attempts to find an unused name for the host's veth, as in ip.makeVethPair.

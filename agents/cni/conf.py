@@ -8,12 +8,12 @@ import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
-from podwire.emulator.runtime.read_file import read_file
+from podwire.emulator.base.files.read_file import read_file
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 # As written by multi-node/generic/worker-install.sh of coreos-kubernetes in 2017.
 _CONF_2017 = """{

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 
 class CniError(PodwireError):

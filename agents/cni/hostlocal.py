@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.ipam import Range, RangeSet, allocate, check_requested, parse_ranges
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

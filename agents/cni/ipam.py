@@ -10,8 +10,8 @@ import functools
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.cni.errors import CniError
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping

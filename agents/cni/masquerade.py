@@ -9,10 +9,10 @@ import hashlib
 from typing import TYPE_CHECKING
 
 from podwire.agents.cni.errors import CniError
-from podwire.emulator.netstack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 # XT_EXTENSION_MAXNAMELEN less the final zero.
 _MAX_CHAIN = 28

@@ -24,15 +24,15 @@ from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
 from podwire.agents.cni.result import AddressConf, CniResult
 from podwire.agents.cni.subnetenv import SUBNET_FILE, SubnetEnv, missing_file, parse_subnet_env
-from podwire.emulator.addr import format_ip
-from podwire.emulator.runtime.read_file import read_file
-from podwire.emulator.runtime.replace_file import replace_file
+from podwire.emulator.base.files.read_file import read_file
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Collection
 
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.stack.kernel import Kernel
 
 NOT_INITIALIZED = "cni plugin not initialized"
 # Where host-local keeps a folder for each network.

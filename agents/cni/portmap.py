@@ -10,19 +10,19 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from podwire.agents.cni.conf import load_conf
 from podwire.agents.cni.errors import CniError
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.apimachinery.hostports import container_ports
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.netstack.netfilter.iptables.programs import run_iptables
-from podwire.emulator.netstack.packet import UDP
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.kube.apimachinery.hostports import container_ports
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.stack.packet import UDP
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
     from pathlib import Path
 
     from podwire.agents.cni.pod import PodLike
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
 # XT_EXTENSION_MAXNAMELEN less the final zero.
 _MAX_CHAIN = 28

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.cni.conf import bridge_conf
 from podwire.agents.cni.plugin import NodeCni
-from podwire.emulator.kubeclient.meta import pod_address_of
+from podwire.emulator.kube.client.meta import pod_address_of
 
 if TYPE_CHECKING:
     import random
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.cni.pod import PodLike
     from podwire.agents.cni.result import CniResult
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.stack.kernel import Kernel
 
 
 class SandboxNetwork:

@@ -6,8 +6,8 @@ import functools
 from typing import NamedTuple
 
 from podwire.agents.cni.errors import CniError
-from podwire.emulator.addr import Prefix
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix
 
 SUBNET_FILE = "/run/flannel/subnet.env"
 _REQUIRED = ("FLANNEL_NETWORK", "FLANNEL_SUBNET", "FLANNEL_MTU", "FLANNEL_IPMASQ")

@@ -6,13 +6,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.table import CONTROLLERS
-from podwire.emulator.kubeclient.rest import RestClient
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.runtime.asyncio_network import AsyncioNetwork
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,19 +8,19 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.shared.context import ControllerContext
 from podwire.agents.controllers.shared.kinds import Kinds
 from podwire.agents.controllers.table import load
-from podwire.emulator.kubeclient.backoff import Backoff, BackoffPolicy
-from podwire.emulator.kubeclient.discovery import deletable, discover
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.events import EventRecorder
-from podwire.emulator.kubeclient.informer import SharedInformers
-from podwire.emulator.kubeclient.resource import APISERVICES
-from podwire.emulator.runtime.notices import API_SERVER
+from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
+from podwire.emulator.kube.client.discovery import deletable, discover
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.events import EventRecorder
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.resource import APISERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.config import ControllersConfig
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
 
 
 async def run_controllers(config: ControllersConfig, env: RoleEnv) -> None:

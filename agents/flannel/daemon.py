@@ -34,12 +34,12 @@ from podwire.agents.flannel.core.view import Change, ChangeKind, LeaseView
 from podwire.agents.flannel.netlink import FlannelKernel, NodeNamespace
 from podwire.agents.flannel.programming import LeaseProgrammer
 from podwire.agents.flannel.registry import LeaseRegistry
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.runtime.notices import ETCD, level_of
-from podwire.emulator.runtime.replace_file import replace_file
-from podwire.emulator.runtime.single_error import single_error
-from podwire.emulator.runtime.ticks import until_tick
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.notices import ETCD, level_of
+from podwire.emulator.base.single_error import single_error
+from podwire.emulator.base.ticks import until_tick
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.etcd.client import CompactedError, EtcdClient, EtcdError
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
@@ -47,8 +47,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.etcd.client import Event
 
 T = TypeVar("T")

@@ -21,19 +21,19 @@ from podwire.agents.flannel.core.backend import (
     RouteVia,
     VxlanLink,
 )
-from podwire.emulator.addr import Prefix, format_ip, format_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.records import NeighState
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.records import NeighState
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from podwire.agents.flannel.core.config import BackendConfig
     from podwire.agents.flannel.core.rules import RuleSet
-    from podwire.emulator.netstack.netfilter.netfilter import Netfilter
-    from podwire.emulator.netstack.netfilter.rules import RuleSpec
-    from podwire.emulator.netstack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
+    from podwire.emulator.net.stack.netfilter.rules import RuleSpec
+    from podwire.emulator.net.stack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo
 
 
 class NodeNamespace(Protocol):

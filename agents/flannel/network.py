@@ -6,17 +6,17 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.pod_network import Network, require_subnets
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.cluster.fields import Fields
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.net.addr import Prefix
     from podwire.etcd.client import EtcdClient
 
     Reservations = tuple[tuple[int, Prefix], ...]

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.lease import Lease
     from podwire.agents.flannel.core.view import Change, LeaseView
     from podwire.agents.flannel.netlink import FlannelKernel
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 
 class LeaseProgrammer:

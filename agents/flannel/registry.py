@@ -17,15 +17,15 @@ from podwire.agents.flannel.core.lease import (
     parse_key,
 )
 from podwire.agents.flannel.core.lease import parse_value as parse_lease_value
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 from podwire.etcd.client import Put, mod_revision, version
 
 if TYPE_CHECKING:
     import logging
 
     from podwire.agents.flannel.core.config import Profile
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.addr import Prefix
     from podwire.etcd.client import EtcdClient, KeyValue
     from podwire.etcd.client.model import Compare
 

@@ -12,7 +12,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.events import StreamWanted
-from podwire.emulator.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     import logging
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.exchange import Exchange
     from podwire.agents.gossip.core.membership import Membership
     from podwire.agents.gossip.host import HostSockets
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 # Connections at a time; memberlist's limit for synchronizations.
 MAX_STREAMS: Final = 128

@@ -10,8 +10,8 @@ import contextlib
 import socket
 from typing import Final
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.runtime.held_ports import HeldPorts
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.udp.held_ports import HeldPorts
 
 LOOPBACK: Final = Prefix.parse("127.0.0.0/8")
 

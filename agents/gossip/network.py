@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.gossip.core.settings import PROFILES
 from podwire.agents.pod_network import Network, require_subnets
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.pod_network import Demo, Machine, NodeNetwork
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.cluster.fields import Fields
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.net.addr import Prefix
 
 
 # A generated key has so many octets, as those of ``serf keygen``.

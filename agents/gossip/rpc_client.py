@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import msgpack
 
 from podwire.agents.gossip.core.serf.rpc import VERSION
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     import asyncio
 
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 _READ_SIZE: Final = 1 << 16
 

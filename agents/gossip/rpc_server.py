@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.serf.log import log_line
-from podwire.emulator.runtime.notes import Notes
+from podwire.emulator.base.notes import Notes
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.serf.rpc import RpcSession
     from podwire.agents.gossip.core.streams import MemberRecord
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
 
 # Clients at a time.
 MAX_CLIENTS: Final = 64

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.runtime.read_file import read_file
+from podwire.emulator.base.files.read_file import read_file
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
     from pathlib import Path
 
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.kube.client.config import KubeConfig
 
 KUBELET_PORT: Final = 10250
 # Reason and message of a node's condition NetworkUnavailable once Kubernetes' own route controller

@@ -11,30 +11,30 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.real_pods import check_not_root, groups_of
 from podwire.agents.kubelet.core.texts import start_failed
-from podwire.emulator.dns.resolver import Resolver
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.usage import Usage
-from podwire.emulator.shell.commands.table import image_commands
-from podwire.emulator.shell.context import Command, Pipe, ShellContext
-from podwire.emulator.shell.processes import JoinedProcesses, Processes
-from podwire.emulator.shell.run import base_name, is_script, run_command
-from podwire.emulator.workloads.context import ContainerContext
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.usage import Usage
+from podwire.emulator.userland.dns.resolver import Resolver
+from podwire.emulator.userland.shell.commands.table import image_commands
+from podwire.emulator.userland.shell.context import Command, Pipe, ShellContext
+from podwire.emulator.userland.shell.processes import JoinedProcesses, Processes
+from podwire.emulator.userland.shell.run import base_name, is_script, run_command
+from podwire.emulator.userland.workloads.context import ContainerContext
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
 
+    from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
-    from podwire.agents.kubelet.exec_stream import Window
     from podwire.agents.kubelet.logs import ContainerLog
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
-    from podwire.emulator.shell.commands.table import Commands
-    from podwire.emulator.shell.files import MemoryFiles
-    from podwire.emulator.workloads.cluster_watches import ClusterWatches
-    from podwire.emulator.workloads.context import ByteSink, Program
-    from podwire.emulator.workloads.image import Image
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.userland.shell.commands.table import Commands
+    from podwire.emulator.userland.shell.files import MemoryFiles
+    from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
+    from podwire.emulator.userland.workloads.context import ByteSink, Program
+    from podwire.emulator.userland.workloads.image import Image
 
 T = TypeVar("T")
 

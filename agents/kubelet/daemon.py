@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from podwire.agents.kubelet.api.server import KubeletServer
 from podwire.agents.kubelet.container import Containers
 from podwire.agents.kubelet.core.content import PodContent
 from podwire.agents.kubelet.core.recover import recover_record
@@ -21,23 +22,22 @@ from podwire.agents.kubelet.logs import drop_other_logs
 from podwire.agents.kubelet.meter import Meter
 from podwire.agents.kubelet.node_runtime import NodeRuntime
 from podwire.agents.kubelet.own_node import READY_POLL_S, OwnNode
-from podwire.agents.kubelet.server import KubeletServer
 from podwire.agents.kubelet.worker import PodWorker
-from podwire.emulator.apimachinery.hostports import host_ports, ports_clash
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.events import EventRecorder
-from podwire.emulator.kubeclient.heartbeats import KubeletClient
-from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.meta import key_of
-from podwire.emulator.kubeclient.resource import PODS, SERVICES
-from podwire.emulator.kubeclient.sharing import SharedParts
-from podwire.emulator.runtime.notices import API_SERVER
-from podwire.emulator.runtime.ticks import until_tick
-from podwire.emulator.runtime.usage import count_tasks
-from podwire.emulator.shell.processes import Processes
-from podwire.emulator.workloads.cluster_watches import ClusterWatches
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.base.ticks import until_tick
+from podwire.emulator.base.usage import count_tasks
+from podwire.emulator.kube.apimachinery.hostports import host_ports, ports_clash
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.events import EventRecorder
+from podwire.emulator.kube.client.heartbeats import KubeletClient
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.client.sharing import SharedParts
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.processes import Processes
+from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -45,13 +45,13 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.record import PodRecord
     from podwire.agents.kubelet.core.sandbox import PodNetwork
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
-    from podwire.emulator.workloads.image import PulledImage
-    from podwire.emulator.workloads.registry import ImageRegistry
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.userland.workloads.image import PulledImage
+    from podwire.emulator.userland.workloads.registry import ImageRegistry
 
     Object = dict[str, Any]
 

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core.texts import EXECUTABLE_NOT_FOUND
 from podwire.agents.kubelet.http_get import HttpGet
-from podwire.emulator.shell.context import Buffer, os_error_text
-from podwire.emulator.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
+from podwire.emulator.userland.shell.context import Buffer, os_error_text
+from podwire.emulator.userland.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import HookSpec, PodSpec
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 
 async def run_hook(

@@ -6,14 +6,14 @@ import functools
 import ssl
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.shell.http import Exchange
+from podwire.emulator.userland.shell.http import Exchange
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Any
 
     from podwire.agents.kubelet.container import Container
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 
 @functools.cache

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Container
     from pathlib import Path
 
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 # containerLogMaxSize and containerLogMaxFiles of the kubelet; the size is smaller because all
 # nodes of a cluster share one disk.

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.worker import PodWorker
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 
 class Meter:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.shell.context import Command
+from podwire.emulator.userland.shell.context import Command
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
 
 def container_commands(kubelet: Kubelet | None, era: str) -> dict[str, Command]:

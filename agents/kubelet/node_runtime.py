@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.kubelet.container import Containers
 from podwire.agents.kubelet.logs import pod_logs
 from podwire.agents.kubelet.status_sender import FirstStatuses
-from podwire.emulator.shell.processes import Processes
+from podwire.emulator.userland.shell.processes import Processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.content import PodContent
     from podwire.agents.kubelet.core.sandbox import PodNetwork
     from podwire.agents.kubelet.core.spec import PodSpec
-    from podwire.emulator.kubeclient.events import EventRecorder
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
-    from podwire.emulator.workloads.cluster_watches import ClusterWatches
-    from podwire.emulator.workloads.image import PulledImage
-    from podwire.emulator.workloads.registry import ImageRegistry
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.events import EventRecorder
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
+    from podwire.emulator.userland.workloads.image import PulledImage
+    from podwire.emulator.userland.workloads.registry import ImageRegistry
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,22 +19,22 @@ from podwire.agents.kubelet.core.node import (
 )
 from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.texts import STARTING
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.heartbeats import KubeletClient
-from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.meta import resource_version
-from podwire.emulator.kubeclient.resource import LEASES, NODES
-from podwire.emulator.runtime.notices import level_of
-from podwire.emulator.runtime.ticks import next_tick, until_tick
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.ticks import next_tick, until_tick
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.heartbeats import KubeletClient
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.meta import resource_version
+from podwire.emulator.kube.client.resource import LEASES, NODES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.sandbox import PodNetwork
-    from podwire.emulator.kubeclient.events import EventRecorder
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.events import EventRecorder
+    from podwire.emulator.kube.client.rest import RestClient
 
     Object = dict[str, Any]
 

@@ -9,21 +9,21 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.core.socket_frames import Kind, frame
-from podwire.emulator.runtime.socket_server import SocketServer
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.aio.socket_frames import Kind, frame
+from podwire.emulator.net.aio.socket_server import SocketServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.daemon import Kubelet
-    from podwire.emulator.runtime.control import Call
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 
 class PodSockets:
-    """Serves the requests of ``runtime/socket_server.py``, each with the ``pod`` it is for.
+    """Serves the requests of ``net/aio/socket_server.py``, each with the ``pod`` it is for.
 
     Without a pod it is for the node itself.
     """

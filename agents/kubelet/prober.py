@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.record import ContainerRecord
     from podwire.agents.kubelet.core.spec import ProbeSpec
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 # Until the second readiness probe; then twice as long each time, up to the probe's period.
 SECOND_PROBE_S: Final = 0.1

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.kubelet.core.texts import EXECUTABLE_NOT_FOUND
 from podwire.agents.kubelet.http_get import HttpGet
-from podwire.emulator.shell.context import READ_BYTES, Buffer, os_error_text
-from podwire.emulator.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
+from podwire.emulator.userland.shell.context import READ_BYTES, Buffer, os_error_text
+from podwire.emulator.userland.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ProbeSpec
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 # Bytes of a failing exec probe's output in the event (maxRespBodyLength).
 MAX_OUTPUT_BYTES = 10 * 1024

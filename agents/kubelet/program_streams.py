@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.workloads.context import ByteSink
+    from podwire.emulator.userland.workloads.context import ByteSink
 
 READ_BYTES: Final = 64 * 1024
 

@@ -6,9 +6,9 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core import texts
-from podwire.emulator.errors import UsageError
-from podwire.emulator.workloads.image import Reference, familiar_repository, full_name
-from podwire.emulator.workloads.registry import ImageNotFoundError, PullError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.workloads.image import Reference, familiar_repository, full_name
+from podwire.emulator.userland.workloads.registry import ImageNotFoundError, PullError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.record import ContainerRecord
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.node_runtime import NodeRuntime
-    from podwire.emulator.workloads.image import PulledImage
+    from podwire.emulator.userland.workloads.image import PulledImage
 
 
 async def pull_image(

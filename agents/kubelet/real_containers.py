@@ -30,33 +30,33 @@ from podwire.agents.kubelet.core.real_pods import (
 )
 from podwire.agents.kubelet.program_streams import Streams
 from podwire.agents.kubelet.volume_folders import folder_of, let_all_write
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.images.table import image_modules
-from podwire.emulator.linux.core.remedies import explain
-from podwire.emulator.linux.image_roots import Bind
-from podwire.emulator.linux.leftovers import kill_all_in
-from podwire.emulator.linux.processor_groups import ProcessorGroups, delegated_group
-from podwire.emulator.linux.runner_client import NoNamespacesError, RunnerError
-from podwire.emulator.linux.trials import read_machine
-from podwire.emulator.linux.usage import need_more_than, used_by
-from podwire.emulator.linux.user_namespace import remove_all
-from podwire.emulator.oci.images import KindRegistry, RealImage, RegistryWithStore
-from podwire.emulator.oci.store import ImageStore
-from podwire.emulator.shell.kept_files import KeptFiles
-from podwire.emulator.workloads.image import DEFAULT_ENV
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.linux.core.remedies import explain
+from podwire.emulator.host.linux.image_roots import Bind
+from podwire.emulator.host.linux.leftovers import kill_all_in
+from podwire.emulator.host.linux.processor_groups import ProcessorGroups, delegated_group
+from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
+from podwire.emulator.host.linux.trials import read_machine
+from podwire.emulator.host.linux.usage import need_more_than, used_by
+from podwire.emulator.host.linux.user_namespace import remove_all
+from podwire.emulator.host.oci.images import KindRegistry, RealImage, RegistryWithStore
+from podwire.emulator.host.oci.store import ImageStore
+from podwire.emulator.userland.images.table import image_modules
+from podwire.emulator.userland.shell.kept_files import KeptFiles
+from podwire.emulator.userland.workloads.image import DEFAULT_ENV
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import Awaitable, Callable, Sequence
     from pathlib import Path
 
+    from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
-    from podwire.agents.kubelet.exec_stream import Window
-    from podwire.emulator.linux.twins import Started, Twins
-    from podwire.emulator.workloads.context import ByteSink
-    from podwire.emulator.workloads.image import Image
-    from podwire.emulator.workloads.registry import ImageRegistry
+    from podwire.emulator.host.linux.twins import Started, Twins
+    from podwire.emulator.userland.workloads.context import ByteSink
+    from podwire.emulator.userland.workloads.image import Image
+    from podwire.emulator.userland.workloads.registry import ImageRegistry
 
 # Written by the node for every container, whatever the image has.
 NODE_FILES: Final = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")

@@ -7,9 +7,9 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubelet.core.status import build_status, own_status
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.meta import resource_version
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import resource_version
+from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.core.record import PodRecord

@@ -8,13 +8,13 @@ import posixpath
 import stat
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.linux.user_namespace import remove_all
+from podwire.emulator.host.linux.user_namespace import remove_all
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from podwire.emulator.shell.files import MemoryFiles
+    from podwire.emulator.userland.shell.files import MemoryFiles
 
 # Bytes that are copied at once.
 PIECE: Final = 1 << 20

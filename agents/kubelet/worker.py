@@ -27,12 +27,12 @@ from podwire.agents.kubelet.prober import Prober
 from podwire.agents.kubelet.pulling import image_id, pull_image
 from podwire.agents.kubelet.status_sender import API_RETRY_S, StatusSender
 from podwire.agents.kubelet.stopping import Stopper
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.runtime.notices import level_of
-from podwire.emulator.shell.processes import Program
-from podwire.emulator.workloads.context import EXIT_SIGKILL
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.userland.shell.processes import Program
+from podwire.emulator.userland.workloads.context import EXIT_SIGKILL
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine

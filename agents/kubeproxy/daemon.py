@@ -8,7 +8,7 @@ meanwhile are handled by its next run, after a rest that grows as long as change
 The cost of a change is that of its own rules, whatever the numbers of services and endpoints, see
 ``core/writer.py``.  What no packet and no reader has asked for is not written: the rules of 1,000
 endpoints are their order alone until a connection to their service begins, and a small change
-waits for the next connection (``emulator/netstack/netfilter/unread.py``, ``Netfilter.postpone``).
+waits for the next connection (``emulator/net/stack/netfilter/unread.py``, ``Netfilter.postpone``).
 With 10,000 endpoints behind a service, one more takes a few ms in each node.
 """
 
@@ -32,13 +32,13 @@ from podwire.agents.kubeproxy.core.pause import Pause
 from podwire.agents.kubeproxy.core.writer import CHANGES_PER_TEXT
 from podwire.agents.kubeproxy.health import HealthServers
 from podwire.agents.kubeproxy.iptables import IptablesProxier
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.meta import join_key, key_of, labels_of, resource_version
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.notices import API_SERVER
-from podwire.emulator.runtime.ticks import next_tick
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.base.ticks import next_tick
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.meta import join_key, key_of, labels_of, resource_version
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -46,10 +46,10 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.pause import Rest
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.agents.kubeproxy.proxier import NodeNamespace, Proxier
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
 
     Object = dict[str, Any]
 

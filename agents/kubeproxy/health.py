@@ -20,15 +20,15 @@ from podwire.agents.kubeproxy.core.health import (
     local_endpoints,
 )
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.kubeproxy.core.model import Backends, Key, Mode, ServicePort
-    from podwire.emulator.runtime.clock import Clock
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 HEALTHZ_PORT: Final = 10256
 METRICS_PORT: Final = 10249

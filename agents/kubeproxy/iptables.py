@@ -16,8 +16,8 @@ from podwire.agents.kubeproxy.core.names import (
 from podwire.agents.kubeproxy.core.ruleset import missing_jumps
 from podwire.agents.kubeproxy.core.writer import Writer
 from podwire.agents.kubeproxy.proxier import Proxier
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.netstack.netfilter.unread import Branches, LateChain
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.stack.netfilter.unread import Branches, LateChain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.ruleset import Jump, NodeConfig, NodePort
     from podwire.agents.kubeproxy.core.writer import EndpointChain, LatePort
     from podwire.agents.kubeproxy.proxier import NodeNamespace
-    from podwire.emulator.netstack.netfilter.rules import Rule, RuleSpec
+    from podwire.emulator.net.stack.netfilter.rules import Rule, RuleSpec
 
 # The ports of the Services that every cluster has.
 FIRST_PORTS: Final = (("tcp", 443), ("udp", 53), ("tcp", 53))

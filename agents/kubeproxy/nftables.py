@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubeproxy.core.model import PortId
     from podwire.agents.kubeproxy.core.ruleset import NodePort
-    from podwire.emulator.netstack.netfilter.nftables.tables import Table
+    from podwire.emulator.net.stack.netfilter.nftables.tables import Table
 
 
 class NftablesProxier(Proxier):

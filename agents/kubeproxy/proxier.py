@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Wanted
-from podwire.emulator.addr import format_ip
-from podwire.emulator.kubeclient.meta import join_key
-from podwire.emulator.netstack.packet import UDP
+from podwire.emulator.kube.client.meta import join_key
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.packet import UDP
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubeproxy.core.model import Backends, Key, PortId, ServicePort
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.errors import PodwireError
-    from podwire.emulator.netstack.netfilter.netfilter import Netfilter
+    from podwire.emulator.base.errors import PodwireError
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 
 
 class NodeNamespace(Protocol):

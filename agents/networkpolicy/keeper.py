@@ -10,21 +10,21 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.networkpolicy.core.policies import Pod, Rules, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.informer import SharedInformers
-from podwire.emulator.kubeclient.meta import key_of
-from podwire.emulator.kubeclient.resource import NAMESPACES, NETWORKPOLICIES, PODS
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.notices import API_SERVER
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import API_SERVER
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, PODS
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.networkpolicy.core.policies import Layout
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.net.stack.netns import NetNs
 
     Object = Mapping[str, Any]
 

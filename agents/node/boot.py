@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.dns.resolver import Resolver
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
-from podwire.emulator.runtime.replace_file import replace_file
-from podwire.emulator.shell.commands.table import node_commands
-from podwire.emulator.shell.context import ShellContext
-from podwire.emulator.shell.disk_files import DiskFiles
-from podwire.emulator.shell.proc_sys import ProcSys
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
+from podwire.emulator.userland.dns.resolver import Resolver
+from podwire.emulator.userland.shell.commands.table import node_commands
+from podwire.emulator.userland.shell.context import ShellContext
+from podwire.emulator.userland.shell.disk_files import DiskFiles
+from podwire.emulator.userland.shell.proc_sys import ProcSys
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
-    from podwire.emulator.shell.context import Command
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.shell.context import Command
 
 NIC: Final = "eth0"
 DOCKER_BRIDGE: Final = "docker0"

@@ -6,16 +6,16 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.control import MAX_FEED_ITEMS
-from podwire.emulator.shell.context import Pipe
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.control import MAX_FEED_ITEMS
+from podwire.emulator.userland.shell.context import Pipe
+from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
 
-    from podwire.emulator.runtime.control import Call
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.userland.shell.context import ShellContext
 
 # Chunks of output queued for a slow caller; then the command blocks, as on a full pipe.
 MAX_PENDING_CHUNKS: Final = 256

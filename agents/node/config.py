@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from podwire.agents.node.core.published import PublishedPort
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.kubeclient.config import KubeConfig
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.addr import Prefix
 
 
 @dataclass(frozen=True, slots=True)

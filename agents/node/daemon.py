@@ -25,17 +25,17 @@ from podwire.agents.node.boot import MTU, NIC, boot, mac_of, prepare_disk, root_
 from podwire.agents.node.commands import NodeCommands
 from podwire.agents.node.core.cuts import KUBE_PROXY
 from podwire.agents.node.core.dns_service import name_of_dns
-from podwire.agents.node.early_ports import EarlyPorts
 from podwire.agents.node.full_tables import FullTables
+from podwire.agents.node.gateway.early_ports import EarlyPorts
+from podwire.agents.node.gateway.host_ports import HostPorts
+from podwire.agents.node.gateway.node_ports import NodePorts
+from podwire.agents.node.gateway.stack import Outside
 from podwire.agents.node.gathering import Gathering
-from podwire.agents.node.host_ports import HostPorts
 from podwire.agents.node.joining import until_others_are_used
 from podwire.agents.node.kubelet import kubelet_config, said_of
 from podwire.agents.node.laptop import PROXY_PORT, laptop_commands, prepare_laptop
 from podwire.agents.node.links import Links, server_network
-from podwire.agents.node.node_ports import NodePorts
 from podwire.agents.node.observe import Observer
-from podwire.agents.node.outside import Outside
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.progress import Applied
 from podwire.agents.node.route_notices import RouteNotices
@@ -43,15 +43,15 @@ from podwire.agents.node.segment import Segment
 from podwire.agents.node.ssh_server import SshServer
 from podwire.agents.node.underlay_map import UnderlayEntry, UnderlayMap
 from podwire.agents.pod_network import LEAVE_S, Machine
-from podwire.emulator.addr import format_ip, format_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.devices.underlay import Underlay
-from podwire.emulator.runtime.control import ControlServer
-from podwire.emulator.runtime.notices import ETCD
-from podwire.emulator.runtime.real_mtu import real_mtu
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.underlay import UnderlayDriver
-from podwire.emulator.shell.processes import Processes
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import ETCD
+from podwire.emulator.host.sockets.control import ControlServer
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.udp.real_mtu import real_mtu
+from podwire.emulator.net.udp.underlay import UnderlayDriver
+from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
@@ -62,11 +62,11 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.joined_programs import JoinedPrograms
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.linux.twins import Twins
-    from podwire.emulator.runtime.control import Call
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.userland.shell.context import ShellContext
 
 DAEMONS: Final = ("kubelet", "kube-proxy")
 
@@ -479,7 +479,7 @@ class _Node:
     def _real_networks(self) -> Twins:
         """Those of real programs; few nodes have any."""
         if self._twins is None:
-            from podwire.emulator.linux.twins import Twins
+            from podwire.emulator.host.linux.twins import Twins
 
             self._twins = Twins(self._kernel, self._env.child("programs").log)
         return self._twins

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.runtime.notes import Notes
+from podwire.emulator.base.notes import Notes
 
 if TYPE_CHECKING:
     import logging
 
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.stack.kernel import Kernel
 
 
 class FullTables:

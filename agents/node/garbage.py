@@ -12,8 +12,8 @@ import gc
 import time
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.runtime.memory import trim
-from podwire.emulator.runtime.ticks import until_tick
+from podwire.emulator.base.cpython.memory import trim
+from podwire.emulator.base.ticks import until_tick
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -1,7 +1,8 @@
 """Lets a node that starts with many others learn of them all at once.
 
 One by one, each of N nodes would wake for each other one: that is most of a large cluster's start.
-So it becomes ready alone, and the supervisor says when all are (``cluster/starting.py``).
+So it becomes ready alone, and the supervisor says when all are
+(``cluster/supervisor/starting.py``).
 """
 
 from __future__ import annotations

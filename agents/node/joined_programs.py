@@ -13,22 +13,22 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import hosts_file
-from podwire.emulator.addr import format_ip
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.linux.core.remedies import explain
-from podwire.emulator.linux.runner_client import NoNamespacesError
-from podwire.emulator.linux.trials import read_machine
-from podwire.emulator.runtime.core.control_frames import frame
+from podwire.emulator.base.control_frames import frame
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.linux.core.remedies import explain
+from podwire.emulator.host.linux.runner_client import NoNamespacesError
+from podwire.emulator.host.linux.trials import read_machine
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
-    from podwire.emulator.linux.twins import Twin, Twins
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.runtime.control import Call
+    from podwire.emulator.host.linux.twins import Twin, Twins
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
 # A program waits 10 s for a pod that is just being started: so long it can take on a busy machine.
 SANDBOX_POLLS: Final = 500

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, PODS
-from podwire.emulator.kubeclient.rest import RestClient
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
 
 NAMESPACE: Final = "kube-system"
 DNS: Final = "coredns"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.node.core.annotations import network_annotations
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.route_notices import RouteNotices
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import Twins
 
 
 def said_of(pods: NodeNetwork, links: Links, routes: RouteNotices) -> dict[str, str]:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.boot import VAGRANT_KUBECONFIG, login_of
 from podwire.agents.node.ssh_server import key_of
-from podwire.emulator.runtime.replace_file import replace_file
-from podwire.emulator.shell.commands.net.ssh import KEY_FILE
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.userland.shell.commands.net.ssh import KEY_FILE
 
 # Where ``kubectl proxy`` of the laptop listens, for the browser of this machine.
 PROXY_PORT: Final = 8001
@@ -16,7 +16,7 @@ GUESTBOOK: Final = Path(__file__).parent / "files" / "guestbook.yaml"
 
 if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
-    from podwire.emulator.shell.context import Command
+    from podwire.emulator.userland.shell.context import Command
 
 
 def prepare_laptop(config: NodeConfig) -> None:
@@ -40,6 +40,6 @@ def laptop_commands(config: NodeConfig) -> dict[str, Command]:
     """The commands that the cluster's machines lack."""
     if not config.is_laptop:
         return {}
-    from podwire.emulator.shell.commands.net.vagrant import COMMAND
+    from podwire.emulator.userland.shell.commands.net.vagrant import COMMAND
 
     return {"vagrant": COMMAND}

@@ -11,22 +11,22 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.node.core.cuts import ELSEWHERE, Cut, impairment_between, parse_cuts, pod_faults
 from podwire.agents.node.program_faults import ProgramFaults
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.devices.cables import Cables
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.runtime.stack_servers import Server, ServerNetwork
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
+from podwire.emulator.net.stack.devices.cables import Cables
+from podwire.emulator.net.stack.devices.wire import Wire
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.outside import Outside
+    from podwire.agents.node.gateway.stack import Outside
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.emulator.netstack.devices.impairment import Impairment
-    from podwire.emulator.netstack.devices.underlay import Underlay
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.stack.devices.impairment import Impairment
+    from podwire.emulator.net.stack.devices.underlay import Underlay
 
 
 class Links:

@@ -7,18 +7,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node import probes
 from podwire.agents.node.probes import Probe
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.wire import pcapng
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.wire import pcapng
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.sock.ping import PingSocket
-    from podwire.emulator.netstack.trace import TraceBuffer
-    from podwire.emulator.runtime.control import Call, Handler
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.sockets.control import Call, Handler
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.sock.ping import PingSocket
+    from podwire.emulator.net.stack.trace import TraceBuffer
 
 # Bytes of captured frames queued for a slow caller; further frames are dropped and counted, as with
 # a full capture buffer in Linux.  With their headers in the file they must fit in one frame of the

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.node.boot import mac_of
-from podwire.emulator.addr import format_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.underlay import UnderlayDriver
-    from podwire.emulator.runtime.underlay_socket import Address
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.udp.underlay import UnderlayDriver
+    from podwire.emulator.net.udp.underlay_socket import Address
 
 
 class Peers:

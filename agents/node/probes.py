@@ -11,20 +11,20 @@ import os
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.netstack.sock.tcp_state import State
-from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import icmpv4
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.wire import icmpv4
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Mapping
 
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.netstack.sock.ping import EchoAnswer, PingSocket
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.sock.ping import EchoAnswer, PingSocket
 
 KINDS: Final = ("tcp", "icmp", "udp")
 TOKEN_BYTES: Final = 16

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.meta import resource_version
+from podwire.emulator.kube.client.meta import resource_version
 
 if TYPE_CHECKING:
     Object = dict[str, Any]

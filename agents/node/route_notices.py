@@ -6,13 +6,13 @@ import asyncio
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.show.route import render_ip_route
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.show.route import render_ip_route
 
 if TYPE_CHECKING:
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.netstack.ip.fib import Fib
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.stack.ip.fib import Fib
 
 # Replacing a route removes and adds it.  Changes are collected for this time, so that a route that
 # is the same afterwards is not logged.

@@ -11,14 +11,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.netstack.devices.underlay import Egress, Whole
-from podwire.emulator.netstack.packet import TCP, UDP
-from podwire.emulator.wire import ipv4
+from podwire.emulator.net.stack.devices.underlay import Egress, Whole
+from podwire.emulator.net.stack.packet import TCP, UDP
+from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.netstack.devices.underlay import Underlay
+    from podwire.emulator.net.stack.devices.underlay import Underlay
 
 _UDP_HEADER: Final = 8
 

@@ -1,7 +1,8 @@
 """sshd of a machine: runs commands and shells for ``ssh`` on other machines.
 
 Both sides begin with a line as SSH's.  What follows are not SSH's messages but those of control
-sockets (``emulator/runtime/control.py``), of which only ``exec`` is served, to who has the key.
+sockets (``emulator/host/sockets/control.py``), of which only ``exec`` is served, to who has the
+key.
 """
 
 from __future__ import annotations
@@ -11,9 +12,9 @@ import hashlib
 import hmac
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.control import ControlServer
-from podwire.emulator.shell.commands.net.ssh import BANNER, PORT
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.control import ControlServer
+from podwire.emulator.userland.shell.commands.net.ssh import BANNER, PORT
 
 if TYPE_CHECKING:
     import asyncio
@@ -21,8 +22,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from podwire.agents.node.commands import NodeCommands
-    from podwire.emulator.runtime.control import Call
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 
 def key_of(secret: str) -> str:

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Final
 
 import orjson
 
-from podwire.emulator.addr import parse_ip, parse_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.notices import level_of
-from podwire.emulator.runtime.ticks import until_tick
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.base.ticks import until_tick
+from podwire.emulator.net.addr import parse_ip, parse_mac
 from podwire.etcd.client import Code, CompactedError, EtcdError
 
 if TYPE_CHECKING:

@@ -17,18 +17,19 @@ from podwire.agents.scheduler.core.scheduling_queue import (
 )
 from podwire.agents.scheduler.victims import end_victims, pod_reference
 from podwire.agents.scheduler.volumes import VolumeBinder
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.events import EventRecorder
-from podwire.emulator.kubeclient.informer import SharedInformers
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.events import EventRecorder
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     key_of,
     name_of,
     namespace_of,
     uid_of,
 )
-from podwire.emulator.kubeclient.podclaims import uses_claim
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.podclaims import uses_claim
+from podwire.emulator.kube.client.resource import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
@@ -36,15 +37,14 @@ from podwire.emulator.kubeclient.resource import (
     PODS,
     STORAGECLASSES,
 )
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.notices import API_SERVER, level_of
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.runtime.asyncio_network import AsyncioNetwork
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
     Object = dict[str, Any]
 

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.meta import object_reference
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.runtime.notices import level_of
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import object_reference
+from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from typing import Any
 
     from podwire.agents.scheduler.core.cluster import PodInfo
     from podwire.agents.scheduler.core.preemption import Preemption
-    from podwire.emulator.kubeclient.events import EventRecorder
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.events import EventRecorder
+    from podwire.emulator.kube.client.rest import RestClient
 
 
 async def end_victims(

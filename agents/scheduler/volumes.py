@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.scheduler.core.claims import Assumptions, binding_progress
 from podwire.agents.scheduler.core.static_volumes import match_volumes
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.meta import annotations_of, key_of, name_of, namespace_of
-from podwire.emulator.kubeclient.placement import SELECTED_NODE
-from podwire.emulator.kubeclient.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-from podwire.emulator.kubeclient.volume_matching import claim_ref, is_reserved_for
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import annotations_of, key_of, name_of, namespace_of
+from podwire.emulator.kube.client.placement import SELECTED_NODE
+from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from podwire.emulator.kube.client.volume_matching import claim_ref, is_reserved_for
 
 if TYPE_CHECKING:
     from podwire.agents.scheduler.core.claims import PodClaims, Storage
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.kubeclient.store import Lister
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.kube.client.store import Lister
 
     Object = dict[str, Any]
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.ipam.allocator import Allocator
     from podwire.agents.weave.core.ipam.requests import Answer, Request
     from podwire.agents.weave.core.ipam.storage import Address
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 
 class Addresses:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from podwire.agents.weave.core.mesh.events import ConnectWanted
 from podwire.agents.weave.core.mesh.pace import Pace
-from podwire.emulator.runtime.notices import reason_of
+from podwire.emulator.base.notices import reason_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.events import Event
     from podwire.agents.weave.core.mesh.mesh import Mesh
     from podwire.agents.weave.node_addresses import NodeAddresses
-    from podwire.emulator.netstack.devices.tap import Tap
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.stack.devices.tap import Tap
 
 
 class MeshDaemon(asyncio.DatagramProtocol):

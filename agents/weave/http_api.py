@@ -12,8 +12,8 @@ from podwire.agents.weave.core.channel import MeshError
 from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.core.ipam.storage import Address
 from podwire.agents.weave.core.status import TEXTS
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence

@@ -7,14 +7,14 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.pod_network import Network
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.cluster.fields import Fields
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.net.addr import Prefix
 
 TOGETHER: Final = "together"
 IN_ORDER: Final = "inOrder"

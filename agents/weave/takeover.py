@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.weave.core import peer_list
 from podwire.agents.weave.core.mesh.names import format_name
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.resource import CONFIGMAPS, NODES
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.notices import API_SERVER, level_of
+from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import CONFIGMAPS, NODES
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.weave.addresses import Addresses
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack_servers import ServerNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
 
     Change = Callable[[Mapping[str, str]], Mapping[str, str] | None]
 

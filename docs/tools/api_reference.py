@@ -12,9 +12,10 @@ from typing import TYPE_CHECKING, Any, Final
 import podwire
 from docs.tools import markdown_text as md
 from podwire import pytest_plugin
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.testing import objects, observed, programs, schedule, sync
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.testing import objects, observed, schedule, sync
+from podwire.emulator.testing.serving import programs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from docs.tools import ROOT, api_reference, cli_reference, cluster_reference
 from podwire.agents import networks
-from podwire.emulator.cluster.schema import cluster_schema, schema_text
+from podwire.emulator.cluster.spec.schema import cluster_schema, schema_text
 
 
 def generated() -> dict[str, str]:

@@ -19,15 +19,15 @@ from urllib.request import getproxies, proxy_bypass
 
 import aiohttp
 
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.rng import real_rng
 from podwire.emulator.cli.editor import edit_text
-from podwire.emulator.errors import UsageError
-from podwire.emulator.running.kubectl_lookup import INSTALL_URL
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.host_network import HostNetwork
-from podwire.emulator.runtime.rng import real_rng
-from podwire.emulator.shell.commands.kubectl.kubectl import run_kubectl
-from podwire.emulator.shell.context import READ_BYTES
-from podwire.emulator.shell.input import MAX_INPUT_BYTES
+from podwire.emulator.cluster.client.kubectl_lookup import INSTALL_URL
+from podwire.emulator.net.aio.host_network import HostNetwork
+from podwire.emulator.userland.shell.commands.kubectl.kubectl import run_kubectl
+from podwire.emulator.userland.shell.context import READ_BYTES
+from podwire.emulator.userland.shell.input import MAX_INPUT_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping

@@ -8,20 +8,20 @@ import signal
 import sys
 from typing import TYPE_CHECKING, Any, BinaryIO
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import (
     add_name_option,
     fetch_status,
     node_socket,
     run_async,
 )
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.running.pod_names import find_pod
-from podwire.emulator.running.status import check_api_server
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.cluster.client.pod_names import find_pod
+from podwire.emulator.cluster.client.status import check_api_server
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse

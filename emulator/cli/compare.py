@@ -7,9 +7,9 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.running.links import change_cuts
-from podwire.emulator.runtime.output_file import write_output_file
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.cluster.client.links import change_cuts
 
 if TYPE_CHECKING:
     import argparse

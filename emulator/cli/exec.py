@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.cli.editor import edit_text, has_terminal
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.host.sockets.control import ControlClient
 
 if TYPE_CHECKING:
     import argparse

@@ -9,21 +9,21 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.home import image_folder
-from podwire.emulator.errors import UsageError
-from podwire.emulator.images.table import default_registry, print_all
-from podwire.emulator.oci.notices import warn
-from podwire.emulator.workloads.image import Reference, familiar
-from podwire.emulator.workloads.registry import ImageNotFoundError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.host.oci.notices import warn
+from podwire.emulator.userland.images.table import default_registry, print_all
+from podwire.emulator.userland.workloads.image import Reference, familiar
+from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Callable, Iterable, Sequence
 
-    from podwire.emulator.oci.core.records import StoredImage
-    from podwire.emulator.oci.store import ImageStore
-    from podwire.emulator.workloads.image import Image
-    from podwire.emulator.workloads.registry import ImageRegistry
+    from podwire.emulator.host.oci.core.records import StoredImage
+    from podwire.emulator.host.oci.store import ImageStore
+    from podwire.emulator.userland.workloads.image import Image
+    from podwire.emulator.userland.workloads.registry import ImageRegistry
 
 REPLACES: Final = (
     "replaces the built-in image in clusters that enable real images (images.source); other "
@@ -101,7 +101,7 @@ def _unknown(name: str) -> str:
 
 
 def _store() -> ImageStore:
-    from podwire.emulator.oci.store import ImageStore
+    from podwire.emulator.host.oci.store import ImageStore
 
     return ImageStore(image_folder())
 
@@ -148,9 +148,9 @@ def load_archive(
 
     Raises UsageError, which calls the file ``called``.  For ``names`` see ``ImageStore``.
     """
-    from podwire.emulator.oci.core.documents import ImageError
-    from podwire.emulator.oci.loading import load
-    from podwire.emulator.oci.store import change
+    from podwire.emulator.host.oci.core.documents import ImageError
+    from podwire.emulator.host.oci.loading import load
+    from podwire.emulator.host.oci.store import change
 
     called = called or str(path)
     try:
@@ -162,8 +162,8 @@ def load_archive(
 
 
 def _pull(words: Sequence[str]) -> int:
-    from podwire.emulator.oci.core.documents import ImageError
-    from podwire.emulator.oci.pulling import pull_into
+    from podwire.emulator.host.oci.core.documents import ImageError
+    from podwire.emulator.host.oci.pulling import pull_into
 
     if not words:
         raise UsageError("usage: podwire images pull IMAGE…")
@@ -181,7 +181,7 @@ def _pull(words: Sequence[str]) -> int:
 def _remove(words: Sequence[str]) -> int:
     if not words:
         raise UsageError("usage: podwire images rm IMAGE…")
-    from podwire.emulator.oci.store import ImageStore, change
+    from podwire.emulator.host.oci.store import ImageStore, change
 
     for word, reference in [(each, Reference.parse(each)) for each in words]:
         remove = functools.partial(ImageStore.remove, reference=reference)

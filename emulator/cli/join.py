@@ -6,16 +6,16 @@ import os
 import sys
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.linux.program import NOT_EXECUTABLE, NOT_FOUND, ProgramEnd, run_program
-from podwire.emulator.running.joining import join
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.joining import join
+from podwire.emulator.host.linux.program import NOT_EXECUTABLE, NOT_FOUND, ProgramEnd, run_program
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
 
-    from podwire.emulator.linux.program import Joined
-    from podwire.emulator.running.joining import Connection
+    from podwire.emulator.cluster.client.joining import Connection
+    from podwire.emulator.host.linux.program import Joined
 
 # Proxies of this machine are out of reach in there.
 PROXIES: Final = ("http_proxy", "https_proxy", "all_proxy", "ftp_proxy")
@@ -54,10 +54,10 @@ def _find_pod(cluster: str, name: str, namespace: str) -> str:
     # Imported for such names alone, as programs are to start quickly.
     import asyncio
 
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.running.pod_names import find_pod
-    from podwire.emulator.running.status import check_api_server, fetch_status
+    from podwire.emulator.cluster.client.pod_names import find_pod
+    from podwire.emulator.cluster.client.status import check_api_server, fetch_status
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.rest import RestClient
 
     async def ask() -> str:
         status = await fetch_status(cluster)

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 import yaml
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option
-from podwire.emulator.errors import UsageError
-from podwire.emulator.running.status import directory_of
+from podwire.emulator.cluster.client.status import directory_of
 
 if TYPE_CHECKING:
     import argparse

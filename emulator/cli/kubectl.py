@@ -9,11 +9,11 @@ import signal
 import sys
 from typing import Final, NamedTuple, NoReturn
 
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.env import client_environment
 from podwire.emulator.cli.running_cluster import run_async
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.running.kubectl_lookup import find_kubectl
-from podwire.emulator.running.status import fetch_status
+from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
+from podwire.emulator.cluster.client.status import fetch_status
 
 DEFAULT_NAME: Final = "podwire"
 # Set for the user's kubectl, which may be a wrapper that runs "podwire kubectl" again.
@@ -81,7 +81,7 @@ def run(args: argparse.Namespace) -> int:
         tried = [*programs, os.path.realpath(program)]
         ours = _Caller(name, arguments[:MAX_COMPARED_CHARACTERS], tried)
         _replace_process(program, args.argv, {**environment, CALLER_VARIABLE: json.dumps(ours)})
-    from podwire.emulator.runtime.late_certificates import import_aiohttp
+    from podwire.emulator.base.cpython.late_certificates import import_aiohttp
 
     import_aiohttp()
     from podwire.emulator.cli.builtin_kubectl import run_builtin

@@ -9,7 +9,7 @@ import os
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.cluster.log_file import former_log
+from podwire.emulator.cluster.state.log_file import former_log
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,11 +6,11 @@ import sys
 import time
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.log_lines import LogLines
 from podwire.emulator.cli.running_cluster import add_name_option
-from podwire.emulator.cluster.request import RECORD
-from podwire.emulator.errors import UsageError
-from podwire.emulator.running.status import directory_of
+from podwire.emulator.cluster.client.status import directory_of
+from podwire.emulator.cluster.spec.request import RECORD
 
 if TYPE_CHECKING:
     import argparse

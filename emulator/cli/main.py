@@ -15,8 +15,8 @@ import sys
 from typing import Final, NoReturn, Protocol, TextIO, cast
 
 from podwire.agents import networks
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.runtime.interrupts import interrupts_deferred
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.interrupts import interrupts_deferred
 
 # The disk or the quota is full: the user must make room, so no traceback is shown.
 _DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -29,8 +29,14 @@ class _Parser(argparse.ArgumentParser):
         self.exit(2, f"{self.prog}: {message} (see '{self.prog} --help')\n")
 
 
-# Verbs that share a module.
-_MODULES: Final = {"crash": "fail", "poweroff": "fail", "hang": "fail", "slow": "fail"}
+# The modules of the subcommands that are in a subpackage.
+_MODULES: Final = {
+    **{name: f"lifecycle.{name}" for name in ("up", "down", "start", "stop", "status", "nodes")},
+    **{name: f"lifecycle.{name}" for name in ("demo", "doctor")},
+    **{name: f"faults.{name}" for name in ("cut", "impair", "heal")},
+    **dict.fromkeys(("crash", "poweroff", "hang", "slow"), "faults.fail"),
+    **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
+}
 
 # Verbs that run a command, which follows "--".
 _COMMANDS: Final = ("exec", "join", "run")
@@ -216,16 +222,21 @@ def _explain_unknown(name: str, arguments: list[str]) -> str:
     return f"unknown subcommand '{name}'" + (f"; did you mean '{close[0]}'?" if close else "")
 
 
+def module_of(name: str) -> str:
+    """Return the name of the module that defines a built-in subcommand."""
+    return f"podwire.emulator.cli.{_MODULES.get(name, name)}"
+
+
 def _load(name: str, arguments: list[str] | None) -> Verb | None:
     """The verb of that name, or None; ``arguments`` is None if it is not going to run."""
     if name in VERBS and name not in networks.VERBS:
-        module = f"podwire.emulator.cli.{_MODULES.get(name, name)}"
+        module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:
             return cast("Verb", importlib.import_module(module))
-        from podwire.emulator.cluster.early_names import intern_early_names
+        from podwire.emulator.base.cpython.early_names import intern_early_names
 
         intern_early_names((*arguments, networks.DEFAULT))
-        from podwire.emulator.cluster.generated_code import generated_code
+        from podwire.emulator.base.cpython.generated_code import generated_code
 
         generated = generated_code()
         with generated.in_use():

@@ -9,23 +9,23 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.join import run_in
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.resource import PODS, SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.linux.program import NOT_EXECUTABLE, NOT_FOUND
-from podwire.emulator.running.joining import join_pod
-from podwire.emulator.running.program_pods import LABEL, program_pod, service_for
-from podwire.emulator.running.status import check_api_server, fetch_status
+from podwire.emulator.cluster.client.joining import join_pod
+from podwire.emulator.cluster.client.program_pods import LABEL, program_pod, service_for
+from podwire.emulator.cluster.client.status import check_api_server, fetch_status
+from podwire.emulator.host.linux.program import NOT_EXECUTABLE, NOT_FOUND
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.linux.program import Joined
-    from podwire.emulator.running.joining import Connection
+    from podwire.emulator.cluster.client.joining import Connection
+    from podwire.emulator.host.linux.program import Joined
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

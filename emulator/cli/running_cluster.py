@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from podwire.emulator.running import status
+from podwire.emulator.cluster.client import status
 
 if TYPE_CHECKING:
     import argparse
@@ -20,12 +20,12 @@ def add_name_option(parser: argparse.ArgumentParser) -> None:
 
 
 async def fetch_status(args: argparse.Namespace) -> dict[str, Any]:
-    """The status of the cluster that was named; see ``running/status.py``."""
+    """The status of the cluster that was named; see ``cluster/client/status.py``."""
     return await status.fetch_status(args.name)
 
 
 async def node_socket(args: argparse.Namespace, node: str, *, hint: str = "") -> str:
-    """The control socket of a node that answers; see ``running/status.py``."""
+    """The control socket of a node that answers; see ``cluster/client/status.py``."""
     return await status.node_socket(args.name, node, hint=hint)
 
 

@@ -18,7 +18,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from podwire.emulator.cluster.schema import schema_text
+    from podwire.emulator.cluster.spec.schema import schema_text
 
     print(schema_text(networks.installed()), end="")
     return 0

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.cli.editor import edit_text
 from podwire.emulator.cli.exec import run_on_node
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
-from podwire.emulator.runtime.control import ControlClient
-from podwire.emulator.shell.context import END_OF_INPUT, INTERRUPT
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT
 
 if TYPE_CHECKING:
     import argparse

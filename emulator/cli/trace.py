@@ -6,14 +6,14 @@ import json
 import math
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.errors import UsageError
-from podwire.emulator.running.tracing import DEFAULT_TIMEOUT_S, trace
+from podwire.emulator.cluster.client.tracing import DEFAULT_TIMEOUT_S, trace
 
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.running.tracing import Traced
+    from podwire.emulator.cluster.client.tracing import Traced
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

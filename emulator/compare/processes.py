@@ -14,17 +14,17 @@ import time
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node.core.cuts import Cut
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.cluster.directory import ClusterDirectory
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.compare import counters
 from podwire.emulator.compare.cluster import Pod
 from podwire.emulator.compare.story import PAUSE_S, play
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

@@ -12,12 +12,12 @@ import tempfile
 import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.compare.contestants import find
 from podwire.emulator.compare.figures import Run, Setting
 from podwire.emulator.compare.processes import play_with_processes
 from podwire.emulator.compare.story import Pace
 from podwire.emulator.compare.virtual import play_in_virtual_time
-from podwire.emulator.errors import PodwireError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -7,9 +7,9 @@ import io
 import math
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.compare.figures import Figure, Setting
 from podwire.emulator.compare.story import FIGURES
-from podwire.emulator.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -7,25 +7,25 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.cluster.simulated import start_nodes
-from podwire.emulator.cluster.simulated_servers import API_PORT, ETCD, ETCD_PORT
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.emulator.cluster.virtual.simulated_servers import API_PORT, ETCD, ETCD_PORT
 from podwire.emulator.compare import counters
 from podwire.emulator.compare.cluster import Pod, Traffic
 from podwire.emulator.compare.story import play
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import RouteType
-from podwire.emulator.sim.fabric import LinkQuality
-from podwire.emulator.sim.world import simulate
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.sim.world import simulate
+from podwire.emulator.net.stack.ip.fib import RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.kubelet.core.sandbox import Sandbox
-    from podwire.emulator.cluster.simulated import SimulatedNode
+    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.compare.contestants import Contestant
     from podwire.emulator.compare.story import Pace, Values
-    from podwire.emulator.sim.world import World
+    from podwire.emulator.net.sim.world import World
 
 # A node is up in milliseconds; with many, or on lossy links, it takes longer.
 READY_WITHIN_S: Final = 120.0

@@ -6,9 +6,9 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.waiting import describe_state, is_ready
 
 if TYPE_CHECKING:

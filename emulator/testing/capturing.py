@@ -6,11 +6,11 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Protocol
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.single_error import single_error
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.single_error import single_error
+from podwire.emulator.net.wire import pcapng
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
 from podwire.emulator.testing.observed import CapturedPacket
-from podwire.emulator.wire import pcapng
-from podwire.emulator.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator

@@ -9,16 +9,16 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.objects import parse_json
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import labels_of, name_of
-from podwire.emulator.kubeclient.resource import NODES, Resource
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.running.links import change_cuts, read_cuts, start_again
-from podwire.emulator.running.status import fetch_status
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.links import change_cuts, read_cuts, start_again
+from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.objects import parse_json
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import labels_of, name_of
+from podwire.emulator.kube.client.resource import NODES, Resource
+from podwire.emulator.kube.client.rest import RestClient
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:

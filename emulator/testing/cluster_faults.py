@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.running.links import check_impairment
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.links import check_impairment
 from podwire.emulator.testing.blocks import block, fault
 from podwire.emulator.testing.cluster_objects import ClusterObjects
 from podwire.emulator.testing.observed import Trace

@@ -7,16 +7,16 @@ import os
 import secrets
 from typing import TYPE_CHECKING, Literal, Self
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.textfile import read_text_file
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import refuse_plain_with
 from podwire.emulator.testing.connection import Connection
-from podwire.emulator.testing.processes import Processes
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.testing.machines import Machines
+    from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.objects import Objects
 
 
@@ -39,7 +39,7 @@ class ClusterLife:
         options = {"nodes": nodes, "network": network, "era": era}
         self._machines: Machines
         if time == "virtual":
-            from podwire.emulator.testing.virtual import Simulated
+            from podwire.emulator.testing.backends.virtual import Simulated
 
             text = None if file is None else read_text_file(os.fspath(file))
             self._machines = Simulated(text, {**options, "rbac": rbac}, dns=dns)

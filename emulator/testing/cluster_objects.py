@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.resource import SERVICES
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
 from podwire.emulator.testing.cluster_life import ClusterLife
 from podwire.emulator.testing.objects import read_manifest
@@ -14,7 +14,7 @@ from podwire.emulator.testing.waiting import describe_state, parse_condition
 from podwire.emulator.testing.watching import time_limit, until, until_served
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import Completed
 

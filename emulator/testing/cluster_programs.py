@@ -7,23 +7,23 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.resource import NODES, PODS, SERVICES
-from podwire.emulator.running.program_pods import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.client.program_pods import (
     LABEL,
     program_pod,
     service_for,
     target_port,
 )
-from podwire.emulator.runtime.stack_http import StackConnector
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import NODES, PODS, SERVICES
+from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.testing.advice import advised
+from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
-from podwire.emulator.testing.host_access import open_way
-from podwire.emulator.testing.joined import joined, until_listening
-from podwire.emulator.testing.processes import Processes
-from podwire.emulator.testing.programs import serving
+from podwire.emulator.testing.serving.host_access import open_way
+from podwire.emulator.testing.serving.joined import joined, until_listening
+from podwire.emulator.testing.serving.programs import serving
 from podwire.emulator.testing.watching import time_limit, until_served
 
 if TYPE_CHECKING:
@@ -33,9 +33,9 @@ if TYPE_CHECKING:
 
     import httpx
 
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.runtime.asyncio_network import AsyncioNetwork
-    from podwire.emulator.testing.programs import Program
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+    from podwire.emulator.testing.serving.programs import Program
 
     Object = dict[str, Any]
 
@@ -171,7 +171,7 @@ class ClusterPrograms(ClusterObjects):
         ``pod`` must already exist in ``namespace``.  Raises ``ImportError`` if httpx is not
         installed.
         """
-        from podwire.emulator.testing.httpx_client import pod_transport
+        from podwire.emulator.testing.serving.httpx_client import pod_transport
 
         return pod_transport(self.network(pod, namespace=namespace))
 
@@ -180,7 +180,7 @@ class ClusterPrograms(ClusterObjects):
 
         Raises ``UsageError`` if kr8s is not installed, or in virtual time.
         """
-        from podwire.emulator.testing.clients import kr8s_client
+        from podwire.emulator.testing.serving.clients import kr8s_client
 
         return await kr8s_client(self.kubeconfig)
 
@@ -190,7 +190,7 @@ class ClusterPrograms(ClusterObjects):
         The caller closes it: ``async with await cluster.api_client() as api:``.  Raises
         ``UsageError`` if kubernetes_asyncio is not installed, or in virtual time.
         """
-        from podwire.emulator.testing.clients import official_client
+        from podwire.emulator.testing.serving.clients import official_client
 
         return await official_client(self.kubeconfig)
 

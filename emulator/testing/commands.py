@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.observed import Completed
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.rest import RestClient
 
 # With the fifth version a client can end the input.
 PROTOCOLS: Final = ("v5.channel.k8s.io",)

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import AsyncGenerator
 
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.rest import RestClient
 
 
 class Connection:

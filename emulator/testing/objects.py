@@ -7,16 +7,21 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.answers import json_object, status_error
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import name_of, namespace_of
-from podwire.emulator.runtime.textfile import read_text_file
-from podwire.emulator.runtime.yamltext import load_yaml
-from podwire.emulator.shell.commands.kubectl.core.kinds import Kind, find, of_object, read_discovery
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.kube.client.answers import json_object, status_error
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import name_of, namespace_of
+from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
+    Kind,
+    find,
+    of_object,
+    read_discovery,
+)
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.rest import RestClient
 
     Object = dict[str, Any]
     Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]

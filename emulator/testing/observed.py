@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.running.trace_text import heading
-from podwire.emulator.wire.describe import describe_packet
+from podwire.emulator.cluster.client.trace_text import heading
+from podwire.emulator.net.wire.describe import describe_packet
 
 if TYPE_CHECKING:
-    from podwire.emulator.running.tracing import Traced
+    from podwire.emulator.cluster.client.tracing import Traced
 
 
 class Completed(NamedTuple):

@@ -5,14 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.meta import key_of
-from podwire.emulator.kubeclient.resource import EVENTS, PODS
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.running.links import read_cuts
-from podwire.emulator.running.status import fetch_status
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.links import read_cuts
+from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.resource import EVENTS, PODS
+from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.waiting import containers_that_wait, is_ready
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from podwire.emulator.sim.world import simulate
+from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine

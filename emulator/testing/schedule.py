@@ -14,11 +14,11 @@ import contextlib
 import os
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.apimachinery.times import parse_duration_s
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.single_error import single_error
-from podwire.emulator.runtime.textfile import read_text_file
-from podwire.emulator.runtime.yamltext import load_yaml
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.single_error import single_error
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable, Mapping

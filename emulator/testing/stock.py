@@ -10,8 +10,8 @@ import os
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire import Cluster
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.testing.process import expect_more
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.testing.backends.process import expect_more
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

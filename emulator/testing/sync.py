@@ -8,7 +8,7 @@ import json
 import threading
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.testing.cluster import Cluster
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Trace
-    from podwire.emulator.testing.programs import Program
     from podwire.emulator.testing.schedule import Timetable
+    from podwire.emulator.testing.serving.programs import Program
 
     Object = dict[str, Any]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.commands.kubectl.core import jsonpath
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.core import jsonpath
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -6,16 +6,16 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.meta import resource_version
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, SERVICES
-from podwire.emulator.running.program_pods import ready_addresses
+from podwire.emulator.cluster.client.program_pods import ready_addresses
+from podwire.emulator.kube.client.meta import resource_version
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
 
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.testing.machines import Machines
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.testing.backends.machines import Machines
 
     Object = dict[str, Any]
 

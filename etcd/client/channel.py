@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.notices import reason_of
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import reason_of
 from podwire.etcd.client.access import TokenHolder, client_tls, is_stale
 from podwire.etcd.client.transport import (
     ONE_ENDPOINT,
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Sequence
 
-    from podwire.emulator.runtime.notices import ServerNotices
+    from podwire.emulator.base.notices import ServerNotices
     from podwire.etcd.core.access import EtcdAccess
     from podwire.etcd.core.http2.hpack import Header
 

@@ -12,7 +12,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from podwire.emulator.runtime.single_error import single_error
+from podwire.emulator.base.single_error import single_error
 from podwire.etcd.client import guarded
 from podwire.etcd.client import model as m
 from podwire.etcd.client.channel import Backoff, Channel
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     import ssl as ssl_module
     from collections.abc import AsyncIterator, Iterable, Sequence
 
-    from podwire.emulator.runtime.notices import ServerNotices
+    from podwire.emulator.base.notices import ServerNotices
     from podwire.etcd.client.channel import Network
 
 _KV = "/etcdserverpb.KV/"

@@ -6,7 +6,7 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.runtime.ticks import next_tick
+from podwire.emulator.base.ticks import next_tick
 from podwire.etcd.core import grpc
 from podwire.etcd.core.errors import Code, EtcdError
 from podwire.etcd.core.http2 import connection as h2

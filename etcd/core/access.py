@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 
 @dataclass(frozen=True, slots=True)

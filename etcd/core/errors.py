@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import Final
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 
 class Code(enum.IntEnum):

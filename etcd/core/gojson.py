@@ -13,7 +13,7 @@ import json
 import re
 from typing import NamedTuple
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 # Twice the depth a protobuf parser accepts.  Go's limit is 10,000, too deep for Python's stack.
 MAX_DEPTH = 200

@@ -10,7 +10,7 @@ import base64
 import binascii
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.core import errors
 from podwire.etcd.core.auth import AuthInfo
 from podwire.etcd.core.auth_check import NO_AUTH_CALLS, CallCheck
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from google.protobuf.message import Message
 
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
     from podwire.etcd.core.engine import Engine
     from podwire.etcd.core.http2.hpack import Header
     from podwire.etcd.server.config import EtcdConfig

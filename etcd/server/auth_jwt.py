@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from jwt import InvalidKeyError, PyJWS, PyJWTError
 from jwt.algorithms import HMACAlgorithm
 
-from podwire.emulator.apimachinery.times import parse_duration_s
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
 from podwire.etcd.core.auth import AuthInfo
 from podwire.etcd.core.auth_tokens import DEFAULT_TTL_S
 from podwire.etcd.core.errors import Code, EtcdError

@@ -11,9 +11,9 @@ import ipaddress
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
-from podwire.emulator.apimachinery.times import parse_duration_s
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.textfile import read_text_file
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
 from podwire.etcd.core.identity import DEFAULT_PEER_URL, DEFAULT_TOKEN
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 
@@ -210,7 +210,7 @@ _SECTION_KEYS: Final = {"ca-file": "trusted-ca-file"}
 
 def read_file(path: str) -> dict[str, str]:
     """Return the flags of a YAML or JSON configuration file; UsageError if it is invalid."""
-    from podwire.emulator.runtime.yamltext import load_yaml
+    from podwire.emulator.base.files.yamltext import load_yaml
 
     try:
         text = read_text_file(path)

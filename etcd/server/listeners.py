@@ -6,7 +6,7 @@ import contextlib
 import os
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 
 if TYPE_CHECKING:
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from podwire.emulator.runtime.guard import Guard
+    from podwire.emulator.host.sockets.guard import Guard
 
 # Connections that wait in the kernel to be accepted.
 BACKLOG = 1024

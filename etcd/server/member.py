@@ -13,9 +13,9 @@ import ssl
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.memory import trim
-from podwire.emulator.runtime.single_error import single_error
+from podwire.emulator.base.cpython.memory import trim
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.single_error import single_error
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.errors import NO_SPACE, SERVER_STOPPED, EtcdError
 from podwire.etcd.core.identity import derive_ids
@@ -28,7 +28,7 @@ from podwire.etcd.server.space import clear_space_alarm_at_start, keep_clearing_
 from podwire.etcd.server.storage import NoSpaceError, Storage
 
 if TYPE_CHECKING:
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
     from podwire.etcd.core.lease import Lease
     from podwire.etcd.server.config import EtcdConfig
     from podwire.etcd.server.v2 import V2Keys

@@ -13,7 +13,7 @@ import mmap
 import os
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.core import backup, bbolt
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.identity import derive_ids

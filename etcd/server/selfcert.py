@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from podwire.emulator.runtime.certificates import (
+from podwire.emulator.base.tls.certificates import (
     general_name,
     has_names,
     is_valid_for,
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-# Later than the cluster's CA (emulator/cluster/authority.py): whoever trusts the old certificate
-# does not trust the new one.  A server seldom runs for longer than this.
+# Later than the cluster's CA (emulator/cluster/state/authority.py): whoever trusts the old
+# certificate does not trust the new one.  A server seldom runs for longer than this.
 RENEW_BEFORE: Final = datetime.timedelta(days=90)
 
 

@@ -16,7 +16,7 @@ import re
 from time import perf_counter
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.etcd.core import wal
 from podwire.etcd.core.counts import DURATION_BOUNDS_S, Histogram
 from podwire.etcd.core.errors import CorruptionError

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from podwire.agents.cni.runtime import bridged_pods
 from podwire.agents.pod_network import Network, NodeNetwork, require_subnets
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.cluster.fields import Fields
+    from podwire.emulator.cluster.spec.fields import Fields
 
 # Masquerade traffic that leaves the pod network, because outside hosts have no route to pods.
 MASQUERADE = """

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from static_routes import StaticRoutes
 
-from podwire.emulator.addr import Prefix
-from podwire.emulator.cluster.simulated import start_nodes
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -18,14 +18,14 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.kubeclient.rest import RestClient
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.kube.client.rest import RestClient
 from tests.bench.bench_cluster import mb, pss_kib, running
 from tests.bench.bench_growth import CREATORS, processor_s
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.config import ApiAccess
+    from podwire.emulator.kube.client.config import ApiAccess
 
 DEFAULTS = (10_000, 100)
 CHANGES = 200

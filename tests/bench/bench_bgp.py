@@ -41,7 +41,7 @@ from podwire.agents.bird.core.config import BgpConfig, ChannelConfig, SpeakerCon
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.core.filters.language import ACCEPT_ALL
 from podwire.agents.bird.core.speaker import Speaker
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 
 def peer(name, ip, asn):
     return BgpConfig(name, parse_ip(ip), asn, 65000, passive=True,

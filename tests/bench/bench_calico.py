@@ -30,8 +30,8 @@ from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.host.sockets.control import ControlClient
 from podwire.etcd.client import EtcdClient
 from tests.bench import bird_meshes
 from tests.support.delivery import check_delivery

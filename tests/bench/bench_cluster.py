@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.host.sockets.control import ControlClient
 from tests.support.delivery import check_delivery
 from tests.support.harness import Podwire
 

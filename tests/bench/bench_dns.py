@@ -14,9 +14,9 @@ import time
 
 import dns.message
 
-from podwire.emulator.dns.exchange import ask
-from podwire.emulator.dns.listener import DnsListener
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.listener import DnsListener
+from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.dns_server import NameServer
 from tests.support.shells import place
 

@@ -12,16 +12,16 @@ import argparse
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.devices.underlay import Underlay
-from podwire.emulator.wire import icmpv4, ipv4, tcp, udp, vxlan
-from podwire.emulator.wire.ethernet import Frame
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.wire.ethernet import Frame
 from tests.support.joined_kernels import Segment
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from podwire.emulator.netstack.packet import Packet
+    from podwire.emulator.net.stack.packet import Packet
 
 BATCH = 64
 PAYLOAD = 64

@@ -16,11 +16,11 @@ import socket
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.netstack.devices.underlay import Underlay
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.guard import Guard
-from podwire.emulator.runtime.underlay import UnderlayDriver
+from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.udp.underlay import UnderlayDriver
 from tests.bench.bench_forwarding import BATCH, PAYLOAD, RULES, frames, udp_packets
 from tests.support.joined_kernels import Segment
 

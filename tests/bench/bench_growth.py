@@ -14,11 +14,11 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.meta import resource_version
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, ENDPOINTSLICES, SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.meta import resource_version
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, ENDPOINTSLICES, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.testing.watching import until
 from tests.bench.bench_cluster import pss_kib
 from tests.bench.rows import Row, show
@@ -28,7 +28,7 @@ from tests.support.delivery import check_delivery
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.kubeclient.rest import Object
+    from podwire.emulator.kube.client.rest import Object
     from tests.bench.trees import Tree
 
 DEFAULTS = (1000, 30, 0)

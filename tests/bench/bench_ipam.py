@@ -27,7 +27,7 @@ from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
 from podwire.etcd.client import EtcdClient
 from tests.support.etcd_servers import process_etcd
 

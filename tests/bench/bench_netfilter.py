@@ -11,9 +11,9 @@ import struct
 import sys
 from time import perf_counter
 
-from podwire.emulator.netstack.hooks import AddressType, Hook
-from podwire.emulator.netstack.netfilter import Netfilter
-from podwire.emulator.netstack.packet import Packet
+from podwire.emulator.net.stack.hooks import AddressType, Hook
+from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.packet import Packet
 
 ENDPOINTS = 3
 ROUNDS = 4000

@@ -25,8 +25,8 @@ from podwire.agents.calico.felix.core.model import (
     State,
 )
 from podwire.agents.calico.resources.selector import parse_selector
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.wire import ipip, ipv4, udp
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.wire import ipip, ipv4, udp
 from tests.bench.bench_forwarding import Sink, measure
 from tests.support.calico_kernels import CalicoSegment
 

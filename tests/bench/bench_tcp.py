@@ -18,13 +18,13 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.runtime.guard import Guard
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.underlay import UnderlayDriver
+from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.udp.underlay import UnderlayDriver
 from tests.bench.tcp_networks import NETWORKS
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from podwire.agents.bird.core.messages.capabilities import Capabilities, Restart
 from podwire.agents.bird.core.messages.message import KEEPALIVE_MESSAGE, OPEN, Open, message
 from podwire.agents.bird.core.messages.update import announcements, withdrawals
 from podwire.agents.bird.core.net import Afi
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

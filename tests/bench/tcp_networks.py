@@ -19,13 +19,13 @@ from podwire.agents.calico.felix.core.model import (
 )
 from podwire.agents.gossip.core.routing import PodRoute
 from podwire.agents.gossip.parts.dataplane import TUNNEL, Dataplane
-from podwire.emulator.addr import Prefix
-from podwire.emulator.netstack.ip.fib import Route
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.stack.kernel import Kernel
 
 POD: Final = "cali0"
 

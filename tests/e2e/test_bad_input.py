@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.plan import (
+from podwire.emulator.cluster.spec.plan import (
     API_PORT,
     CLAIM_PORT,
     ETCD_PORT,
     KUBELET_PORT,
     preferred_block,
 )
-from podwire.emulator.runtime.underlay import VXLAN_PORT
+from podwire.emulator.net.udp.underlay import VXLAN_PORT
 from tests.support.harness import Podwire, processes_of, wait_for
 from tests.support.terminals import name_with_free_block
 
@@ -140,7 +140,7 @@ def test_a_home_that_cannot_be_written(nothing: Podwire, tmp_path: Path) -> None
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 def test_a_home_of_somebody_else(nothing: Podwire, home: Path) -> None:
     script = (
-        "import os, sys, podwire.emulator.cli.up, podwire.emulator.cli.down;"
+        "import os, sys, podwire.emulator.cli.lifecycle.up, podwire.emulator.cli.lifecycle.down;"
         "from podwire.emulator.cli.main import main;"
         f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); sys.exit(main())"
     )

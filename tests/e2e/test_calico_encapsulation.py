@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
-from podwire.emulator.wire import ipv4
+from podwire.emulator.net.wire import ipv4
 from tests.support.calico_e2e import POOL, Calico, Conversation, calico, cluster_file, pod
 from tests.support.harness import wait_for
 from tests.support.taps import captures, decoded, running

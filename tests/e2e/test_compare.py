@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.cluster.client.links import change_cuts
 from podwire.emulator.compare.contestants import find
 from podwire.emulator.compare.processes import play_with_processes
 from podwire.emulator.compare.story import Pace
-from podwire.emulator.running.links import change_cuts
 from tests.support.harness import processes_of
 
 if TYPE_CHECKING:

@@ -30,8 +30,8 @@ async def test_users_roles_and_auth_itself_survive_kill_9(tmp_path: Path) -> Non
 # A server whose files may not grow beyond argv[2] bytes; prints its endpoint.
 LIMITED = """
 import asyncio, random, resource, sys
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
 from podwire.etcd.server import EtcdConfig, run_etcd
 
 limit = int(sys.argv[2])

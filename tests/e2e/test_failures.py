@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.wire.vxlan import header
+from podwire.emulator.net.wire.vxlan import header
 from tests.support.certificates import trusting
 from tests.support.harness import Podwire, wait_for
 
@@ -285,7 +285,7 @@ def counters(control: str) -> dict[str, int]:
     """A node's counters of its underlay sockets and of dropped packets."""
     import asyncio
 
-    from podwire.emulator.runtime.control import ControlClient
+    from podwire.emulator.host.sockets.control import ControlClient
 
     async def ask() -> dict[str, int]:
         async with ControlClient(control) as client:

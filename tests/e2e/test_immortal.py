@@ -14,8 +14,8 @@ ROOT = Path(__file__).parents[2]
 # Prints the pages that a forked process copies when it reads all, before and afterwards.
 PROGRAM = """
 import gc, os, resource, weakref
-from podwire.emulator.cluster.immortal import make_all_immortal
-from podwire.emulator.runtime.memory import fill_pools
+from podwire.emulator.base.cpython.immortal import make_all_immortal
+from podwire.emulator.base.cpython.memory import fill_pools
 
 class Thing:
     pass

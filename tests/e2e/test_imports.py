@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents import networks
-from podwire.emulator import images
-from podwire.emulator.images import table as image_table
-from podwire.emulator.shell import commands
-from podwire.emulator.shell.commands import table as command_table
+from podwire.emulator.userland import images
+from podwire.emulator.userland.images import table as image_table
+from podwire.emulator.userland.shell import commands
+from podwire.emulator.userland.shell.commands import table as command_table
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -45,13 +45,14 @@ def test_the_help_lists_networks_verbs_and_imports_no_network() -> None:
 
 
 def test_the_control_plane_imports_no_parser_of_yaml() -> None:
-    code = "import sys, podwire.emulator.cluster.controlplane; sys.exit('yaml' in sys.modules)"
+    module = "podwire.emulator.cluster.components.controlplane"
+    code = f"import sys, {module}; sys.exit('yaml' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
 @pytest.mark.parametrize("name", networks.NAMES)
 def test_a_node_imports_its_own_network_alone(name: str) -> None:
-    load = "from podwire.emulator.cluster.spec import load_spec"
+    load = "from podwire.emulator.cluster.spec.cluster_file import load_spec"
     code = f"{load}\nnetwork = load_spec('network: {name}').network"
     read = imported_by(code)
     assert not any(f"{name}.parts" in module for module in read)
@@ -97,11 +98,11 @@ def test_a_command_is_imported_when_it_is_asked_for() -> None:
 def test_nodes_carry_nothing_of_the_control_plane_and_its_start_no_web_tokens() -> None:
     code = """
         import sys
-        import podwire.emulator.cluster.roles
+        import podwire.emulator.cluster.components.roles
 
         theirs = ("jwt", "podwire.agents.controllers", "podwire.agents.scheduler")
         assert not [name for name in theirs if name in sys.modules]
-        import podwire.emulator.cluster.controlplane
+        import podwire.emulator.cluster.components.controlplane
 
         assert "podwire.agents.controllers" in sys.modules
         loops = [name for name in sys.modules if name.endswith(".loop") and "controllers" in name]
@@ -115,11 +116,11 @@ def test_a_second_start_compiles_nothing_from_text(tmp_path: Path) -> None:
     code = """
         import sys
         from pathlib import Path
-        from podwire.emulator.cluster.generated_code import MIN_LEARNT, GeneratedCode
+        from podwire.emulator.base.cpython.generated_code import MIN_LEARNT, GeneratedCode
 
         generated = GeneratedCode(Path(sys.argv[1]))
         with generated.in_use():
-            import podwire.emulator.cluster.roles
+            import podwire.emulator.cluster.components.roles
         print(generated.learnt >= MIN_LEARNT)
         generated.save()
     """
@@ -131,7 +132,7 @@ def test_a_second_start_compiles_nothing_from_text(tmp_path: Path) -> None:
 def test_aiohttp_reads_the_systems_certificates_when_somebody_needs_them() -> None:
     code = """
         import ssl
-        from podwire.emulator.runtime.late_certificates import import_aiohttp
+        from podwire.emulator.base.cpython.late_certificates import import_aiohttp
 
         import_aiohttp()
         from aiohttp import connector
@@ -153,9 +154,10 @@ def test_short_commands_import_no_client_of_the_api_server() -> None:
     """That would be most of their time."""
     code = """
         import importlib, sys
+        from podwire.emulator.cli.main import module_of
 
         for verb in ("status", "env", "down", "stop", "logs", "cut", "heal", "exec"):
-            importlib.import_module(f"podwire.emulator.cli.{verb}")
+            importlib.import_module(module_of(verb))
             assert "aiohttp" not in sys.modules, verb
     """
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
@@ -166,7 +168,7 @@ def test_nothing_else_is_imported_before_the_names_of_nodes_exist() -> None:
     code = """
         import sys, typing
         before = {*sys.modules, "__future__"}
-        import podwire.emulator.cluster.early_names
+        import podwire.emulator.base.cpython.early_names
 
         assert all(name.startswith("podwire") for name in sys.modules.keys() - before)
     """
@@ -182,6 +184,6 @@ def test_tests_with_clusters_import_neither_certificates_nor_the_packet_filter()
         from aiohttp import connector
 
         assert not connector._SSL_CONTEXT_VERIFIED.get_ca_certs()
-        assert "podwire.emulator.netstack.netfilter" not in sys.modules
+        assert "podwire.emulator.net.stack.netfilter" not in sys.modules
     """
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)

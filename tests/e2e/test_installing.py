@@ -128,7 +128,7 @@ def test_an_editable_install_of_a_zip_archive_works(unzipped: Path, tmp_path: Pa
 def test_the_compiled_wheel_finds_its_sources_in_a_zip_archive(unzipped: Path) -> None:
     program = "import hatch_build; print(*hatch_build.sources())"
     found = run(sys.executable, "-c", program, cwd=unzipped).split()
-    assert "podwire/emulator/netstack/kernel.py" in found
+    assert "podwire/emulator/net/stack/kernel.py" in found
 
 
 @pytest.mark.timeout(300)
@@ -152,8 +152,8 @@ def test_without_kubectl_the_demo_works_and_up_and_doctor_agree(python: Path, ho
 
 def test_old_names_are_there_where_nobody_else_has_them(python: Path, project: Path) -> None:
     program = """
-import emulator.netstack.kernel, podwire.emulator.netstack.kernel
-assert emulator.netstack.kernel is podwire.emulator.netstack.kernel
+import emulator.net.stack.kernel, podwire.emulator.net.stack.kernel
+assert emulator.net.stack.kernel is podwire.emulator.net.stack.kernel
 import agents, etcd
 print(agents.__name__, etcd.__name__)
 """

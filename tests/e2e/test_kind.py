@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.kind.images import destination, load_images
-from podwire.emulator.errors import UsageError
-from podwire.emulator.linux.trials import attempt, use_user_namespace
+from podwire.emulator.host.linux.trials import attempt, use_user_namespace
 from tests.support.harness import Podwire, wait_for
 from tests.support.image_archives import BUSYBOX, busybox_layer, image, save_docker
 from tests.support.joined_programs import UserPodwire, users

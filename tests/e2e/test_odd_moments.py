@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.cli.main import module_of
 from tests.support.harness import Done, Podwire, wait_for
 
 if TYPE_CHECKING:
@@ -154,7 +155,7 @@ def test_the_home_of_somebody_else(tmp_path: Path, verb: str) -> None:
     (tmp_path / "theirs" / "pki").mkdir(parents=True)
     tmp_path.chmod(0o700)
     script = (
-        f"import locale, os, sys, podwire.emulator.cli.{verb};"
+        f"import locale, os, sys, {module_of(verb)};"
         "from podwire.emulator.cli.main import main;"
         f"os.setgroups([]); os.setgid({NOBODY}); os.setuid({NOBODY}); sys.exit(main())"
     )

@@ -72,7 +72,7 @@ import podwire.agents.calico.resources.kinds
 print(fib.Route.__module__, FlowLog.__module__)
 """
     assert run(program, ROOT) == (
-        "podwire.emulator.netstack.ip.fib podwire.emulator.netstack.flow_cache.log\n"
+        "podwire.emulator.net.stack.ip.fib podwire.emulator.net.stack.flow_cache.log\n"
     )
     assert all(find(module) is not None for module in MOVED_CLASSES)
 
@@ -86,7 +86,7 @@ for statement in ("import emulator.nothing", "from emulator.netstack.packet impo
     except ImportError as error:
         print(error.name)
 """
-    assert run(program, ROOT) == "emulator.nothing\npodwire.emulator.netstack.packet\n"
+    assert run(program, ROOT) == "emulator.nothing\npodwire.emulator.net.stack.packet\n"
 
 
 @pytest.mark.parametrize("init", [True, False])

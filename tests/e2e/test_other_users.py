@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.addr import format_ip, parse_mac
-from podwire.emulator.runtime.control import ControlClient
-from podwire.emulator.wire import vxlan
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.net.addr import format_ip, parse_mac
+from podwire.emulator.net.wire import vxlan
 from tests.support.harness import Podwire, wait_for
 from tests.support.other_users import as_nobody
 

@@ -10,7 +10,7 @@ import pytest
 pytestmark = pytest.mark.e2e
 PROGRAM = """
 import sys, time
-from podwire.emulator.patterns import Pattern
+from podwire.emulator.base.patterns import Pattern
 
 class Slow:
     def __del__(self, now=time.process_time):

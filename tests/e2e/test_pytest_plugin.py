@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.wire import pcapng
+from podwire.emulator.net.wire import pcapng
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -58,7 +58,7 @@ def test_tests_that_share_a_cluster_do_not_see_each_other(tmp_path: Path) -> Non
                 import unittest
 
                 import pytest
-                from podwire.emulator.kubeclient.errors import ApiError
+                from podwire.emulator.kube.client.errors import ApiError
 
                 OBJECTS = '''
                 apiVersion: v1

@@ -15,7 +15,7 @@ import pytest
 from aiohttp import web
 
 from podwire import Cluster, SyncCluster
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from tests.support.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
-from podwire.emulator.runtime.certificates import make_key
+from podwire.emulator.base.tls.certificates import make_key
 from tests.support.harness import Podwire, wait_for
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.linux.runner import MAX_PROCESSES
+from podwire.emulator.host.linux.runner import MAX_PROCESSES
 from tests.support.docker_registry import serve_any_registry
 from tests.support.harness import wait_for
 from tests.support.image_archives import (

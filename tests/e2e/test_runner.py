@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.linux.calls import MS_BIND, MS_REC
-from podwire.emulator.linux.runner_client import RunnerClient, RunnerError
-from podwire.emulator.linux.twins import Twins
-from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.host.linux.calls import MS_BIND, MS_REC
+from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
+from podwire.emulator.host.linux.twins import Twins
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.joined_programs import skip_without_namespaces
 
 if TYPE_CHECKING:

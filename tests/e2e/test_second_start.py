@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 import podwire
-from podwire.emulator.cluster.cache_files import MAX_BYTECODE, keep_bytecode
-from podwire.emulator.cluster.generated_code import MIN_LEARNT
-from podwire.emulator.cluster.immortal import HAS_IMMORTALS
-from podwire.emulator.cluster.order import FEW_NODES
+from podwire.emulator.base.cpython.generated_code import MIN_LEARNT
+from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
+from podwire.emulator.base.cpython.order import FEW_NODES
+from podwire.emulator.base.files.cache_files import MAX_BYTECODE, keep_bytecode
 from tests.support.harness import Podwire, wait_for
 
 POD = """
@@ -83,7 +83,7 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
 
 def test_a_later_start_finds_all_generated_code(tmp_path: Path) -> None:
     code = """if True:
-        from podwire.emulator.cluster.generated_code import generated_code
+        from podwire.emulator.base.cpython.generated_code import generated_code
 
         with generated_code().in_use(with_attrs=True):
             import aiohttp
@@ -162,7 +162,7 @@ def test_blocks_lie_together_when_the_gaps_of_the_heap_are_filled() -> None:
     # In a process of its own: no other thread may allocate meanwhile.
     code = """if True:
         import ctypes
-        from podwire.emulator.runtime.memory import fill_gaps
+        from podwire.emulator.base.cpython.memory import fill_gaps
 
         python = ctypes.pythonapi
         allocate = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_size_t)(("PyMem_RawMalloc", python))

@@ -11,25 +11,25 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster import supervisor as supervisor_module
-from podwire.emulator.cluster.launch import write_credentials
-from podwire.emulator.cluster.plan import make_plan
-from podwire.emulator.cluster.process import run_role
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.cluster.supervisor import Supervisor
-from podwire.emulator.cluster.zygote import NODES, start_zygote
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.supervisor import daemon as supervisor_module
+from podwire.emulator.cluster.supervisor.daemon import Supervisor
+from podwire.emulator.cluster.supervisor.launch import write_credentials
+from podwire.emulator.cluster.supervisor.process import run_role
+from podwire.emulator.cluster.supervisor.zygote import NODES, start_zygote
+from podwire.emulator.host.sockets.control import ControlClient
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
-    from podwire.emulator.cluster.plan import ClusterPlan
-    from podwire.emulator.cluster.role_state import RoleState
-    from podwire.emulator.cluster.starting import Step
-    from podwire.emulator.cluster.zygote import Child, Preparations
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.supervisor.role_state import RoleState
+    from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
 
 
 async def idle(env: RoleEnv) -> None:
@@ -155,7 +155,7 @@ def without_leases(monkeypatch: pytest.MonkeyPatch) -> None:
     async def release_node(*_: object) -> None:
         pass
 
-    monkeypatch.setattr("podwire.emulator.cluster.joining.release_node", release_node)
+    monkeypatch.setattr("podwire.emulator.cluster.supervisor.joining.release_node", release_node)
 
 
 @pytest.mark.usefixtures("without_leases")

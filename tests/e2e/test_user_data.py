@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import Cluster, SyncCluster
-from podwire.emulator.errors import UsageError
-from podwire.emulator.testing.leftovers import remove_leftovers
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.testing.backends.leftovers import remove_leftovers
 from tests.support.harness import Podwire
 
 if TYPE_CHECKING:

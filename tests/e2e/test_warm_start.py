@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from podwire import Cluster, SyncCluster
-from podwire.emulator.cluster.watched_process import has_ended
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.supervisor.watched_process import has_ended
 
 pytestmark = pytest.mark.e2e
 ROOT = Path(__file__).parents[2]

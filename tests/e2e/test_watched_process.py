@@ -10,12 +10,12 @@ import sys
 
 import pytest
 
-from podwire.emulator.cluster.lifetime import CHECK_INTERVAL_S, Lifetime
-from podwire.emulator.cluster.watched_process import WatchedProcess
+from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S, Lifetime
+from podwire.emulator.cluster.supervisor.watched_process import WatchedProcess
 
 pytestmark = pytest.mark.e2e
 PRINT_PARENT = (
-    "from podwire.emulator.cluster.watched_process import parent_process as parent; "
+    "from podwire.emulator.cluster.supervisor.watched_process import parent_process as parent; "
     "print(parent().pid)"
 )
 

@@ -17,10 +17,10 @@ from aiohttp import web
 
 from podwire.agents.apiserver.config import FrontProxy
 from podwire.agents.controllers import ControllersConfig, run_controllers
-from podwire.emulator.cluster.authority import Authority
-from podwire.emulator.kubeclient import KubeConfig
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.cluster.state.authority import Authority
+from podwire.emulator.kube.client import KubeConfig
 from tests.support.api_servers import TOKEN, api_server, free_port
 from tests.support.extension_server import BASE, GROUP, VERSION, Wardle, server_tls
 

@@ -14,9 +14,9 @@ import aiohttp
 import pytest
 
 from podwire.agents.apiserver.etcd_store import EtcdStore
-from podwire.emulator.kubeclient.rest import EVENT_BATCH
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.rest import EVENT_BATCH
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import EtcdServer

@@ -22,13 +22,13 @@ from podwire.agents.apiserver.objects import Objects
 from podwire.agents.apiserver.services import ServiceAddresses
 from podwire.agents.apiserver.streams import MAX_WAITING_FRAMES, STDIN, _SpdyConnection
 from podwire.agents.apiserver.watching import Watcher, WatchRequest
-from podwire.emulator.apimachinery import labels
-from podwire.emulator.apimachinery.fieldselector import FieldSelector
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.lifecycle import DeleteOptions
-from podwire.emulator.apimachinery.resources import Registry
-from podwire.emulator.apimachinery.status import StatusError, unavailable
-from podwire.emulator.runtime.rng import seeded_rng
+from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.kube.apimachinery import labels
+from podwire.emulator.kube.apimachinery.fieldselector import FieldSelector
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
+from podwire.emulator.kube.apimachinery.resources import Registry
+from podwire.emulator.kube.apimachinery.status import StatusError, unavailable
 from tests.support.api_servers import TOKEN, MemoryStore, api_server
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 from podwire.agents.apiserver.lists import ListPages
-from podwire.emulator.runtime.rng import seeded_rng
+from podwire.emulator.base.rng import seeded_rng
 from tests.support.api_servers import TOKEN, World, api_server
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.core.show_daemon import show_bfd
 from podwire.agents.bird.ctl.core.times import Times
 from podwire.agents.bird.daemon import BirdDaemon
-from podwire.emulator.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_ip
 from tests.support import bgp_peers
 from tests.support.bgp_daemons import alive
 from tests.support.bgp_peers import Bird, until

@@ -30,7 +30,7 @@ from podwire.agents.bird.core.messages.message import (
 )
 from podwire.agents.bird.core.net import Afi, Net, format_address
 from podwire.agents.bird.core.speaker import Speaker
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support import bgp_peers
 from tests.support.bgp_peers import PORT, Bird, until
 from tests.support.bgp_speakers import HandPeer, bgp, channel, speaker_config

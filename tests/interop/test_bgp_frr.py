@@ -19,7 +19,7 @@ from podwire.agents.bird.core.config import AddPaths, GracefulRestart, Timers
 from podwire.agents.bird.core.net import Afi, Net, format_address, parse_address
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support import bgp_peers
 from tests.support.bgp_daemons import alive
 from tests.support.bgp_peers import PORT, process, until

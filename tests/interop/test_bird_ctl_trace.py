@@ -30,7 +30,7 @@ from podwire.agents.bird.core.net import Net, parse_address
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.daemon import BirdDaemon
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support import bgp_peers
 from tests.support.bgp_daemons import alive
 from tests.support.bgp_peers import Bird

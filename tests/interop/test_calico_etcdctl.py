@@ -17,7 +17,7 @@ from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore, Query
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
 from podwire.etcd.client import EtcdClient
 from tests.support.etcd_servers import NO_REAL_ETCD, memory_etcd, real_etcd, real_etcd_binary
 

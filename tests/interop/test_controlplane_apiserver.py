@@ -12,8 +12,10 @@ import pytest
 
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
-from podwire.emulator.kubeclient import KubeConfig, RestClient
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.clock import Clock, real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client import KubeConfig, RestClient
+from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     CONTROLLERREVISIONS,
     DAEMONSETS,
@@ -32,8 +34,6 @@ from podwire.emulator.kubeclient.resource import (
     SERVICES,
     Resource,
 )
-from podwire.emulator.runtime.clock import Clock, real_clock
-from podwire.emulator.runtime.role import RoleEnv
 from tests.support.api_servers import TOKEN, api_server
 from tests.support.kube_fakes import FakeKubelet
 

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.flannel.daemon import FlannelConfig, run_flannel
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
 from podwire.etcd.client import Code, EtcdClient, EtcdError, Put, channel, version
 from tests.support.etcd_servers import (
     NO_REAL_ETCD,

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import EtcdServer

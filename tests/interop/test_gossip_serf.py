@@ -23,7 +23,7 @@ from podwire.agents.gossip.core.packets import parse_packet
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import emit_tags
 from podwire.agents.gossip.parts.command import SERF
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support.gossip_daemons import HostNetwork, running_member
 from tests.support.loopback_block import block_of
 from tests.support.serf_agent import serf_agent

@@ -7,7 +7,7 @@ import asyncio
 import grpc
 import pytest
 
-from podwire.emulator.images.agnhost.grpc_health import HealthProtocol
+from podwire.emulator.userland.images.agnhost.grpc_health import HealthProtocol
 from podwire.etcd.core.pb.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
 

@@ -9,24 +9,24 @@ import subprocess
 
 import pytest
 
-from podwire.emulator.addr import Prefix, parse_ip, parse_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import NextHop, Route, RouteType
-from podwire.emulator.netstack.show.bridge import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
+from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType
+from podwire.emulator.net.stack.show.bridge import (
     render_brctl_show,
     render_bridge_fdb,
     render_bridge_link,
 )
-from podwire.emulator.netstack.show.ifconfig import render_ifconfig
-from podwire.emulator.netstack.show.link import (
+from podwire.emulator.net.stack.show.ifconfig import render_ifconfig
+from podwire.emulator.net.stack.show.link import (
     render_ip_addr,
     render_ip_addr_brief,
     render_ip_addr_oneline,
     render_ip_link,
     render_ip_link_brief,
 )
-from podwire.emulator.netstack.show.neigh import render_arp, render_ip_neigh
-from podwire.emulator.netstack.show.route import render_ip_route, render_route_get
+from podwire.emulator.net.stack.show.neigh import render_arp, render_ip_neigh
+from podwire.emulator.net.stack.show.route import render_ip_route, render_route_get
 from tests.support.joined_kernels import Segment
 
 pytestmark = pytest.mark.root

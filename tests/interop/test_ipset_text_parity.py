@@ -11,10 +11,10 @@ import subprocess
 
 import pytest
 
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.netfilter import run_iptables
-from podwire.emulator.netstack.netfilter.sets.command import run_ipset
-from podwire.emulator.netstack.netfilter.sets.sets import IpSets
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.netfilter import run_iptables
+from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
+from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
 
 STORY = """\
 create a hash:ip

@@ -14,7 +14,7 @@ from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, missing_jumps
-from podwire.emulator.addr import Prefix
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable

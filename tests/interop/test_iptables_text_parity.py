@@ -12,8 +12,8 @@ import subprocess
 
 import pytest
 
-from podwire.emulator.netstack.hooks import AddressType
-from podwire.emulator.netstack.netfilter import (
+from podwire.emulator.net.stack.hooks import AddressType
+from podwire.emulator.net.stack.netfilter import (
     Netfilter,
     run_iptables,
     run_iptables_restore,

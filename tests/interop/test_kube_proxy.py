@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import pytest
 import yaml
 
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, SERVICECIDRS, SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICECIDRS, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
 from tests.support import proxy_services
 from tests.support.harness import wait_for
 from tests.support.joined_programs import UserPodwire, skip_without_namespaces

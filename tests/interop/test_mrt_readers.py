@@ -24,8 +24,8 @@ from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.observers import MAX_MRT, MrtLog
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.net.addr import parse_ip
 from tests.support import bgp_peers
 from tests.support.bgp_daemons import alive
 from tests.support.bgp_peers import until

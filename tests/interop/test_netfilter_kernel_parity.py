@@ -20,13 +20,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.netstack.hooks import AddressType, Hook
-from podwire.emulator.netstack.netfilter import Netfilter, run_conntrack, run_iptables_save
-from podwire.emulator.netstack.netfilter.conntrack.connection import Tuple
-from podwire.emulator.netstack.packet import Packet
-from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
-from podwire.emulator.wire.ipv4 import decrement_ttl
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.hooks import AddressType, Hook
+from podwire.emulator.net.stack.netfilter import Netfilter, run_conntrack, run_iptables_save
+from podwire.emulator.net.stack.netfilter.conntrack.connection import Tuple
+from podwire.emulator.net.stack.packet import Packet
+from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire.ipv4 import decrement_ttl
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -6,14 +6,14 @@ import subprocess
 import sys
 import textwrap
 
-from podwire.emulator.apimachinery import kinds
+from podwire.emulator.kube.apimachinery import kinds
 
 
 def test_nodes_do_not_load_kinds() -> None:
     code = f"""
         import sys
         import podwire.agents.calico.network, podwire.agents.flannel.network
-        import podwire.emulator.cluster.roles
+        import podwire.emulator.cluster.components.roles
 
         assert "podwire.agents.node.daemon" in sys.modules
         loaded = [name for name in sys.modules if name.startswith("{kinds.__name__}")]

@@ -8,8 +8,8 @@ import sys
 
 import pytest
 
-from podwire.emulator.runtime.real_mtu import real_mtu
-from podwire.emulator.runtime.underlay_socket import UnderlaySocket
+from podwire.emulator.net.udp.real_mtu import real_mtu
+from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 
 pytestmark = [
     pytest.mark.root,

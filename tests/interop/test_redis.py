@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from podwire.emulator.redis.core.cli_format import bare, shown
-from podwire.emulator.redis.core.resp import ReplyParser, encode_request
-from podwire.emulator.redis.daemon import Surroundings, serve
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.userland.redis.core.cli_format import bare, shown
+from podwire.emulator.userland.redis.core.resp import ReplyParser, encode_request
+from podwire.emulator.userland.redis.daemon import Surroundings, serve
+from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.redis_replies import (
     NO_REDIS,
     RECORDED,

@@ -8,7 +8,14 @@ from typing import Final
 
 import pytest
 
-from podwire.emulator.redis.core.commands import hashes, keys, lists, sets, sorted_sets, strings
+from podwire.emulator.userland.redis.core.commands import (
+    hashes,
+    keys,
+    lists,
+    sets,
+    sorted_sets,
+    strings,
+)
 from tests.support.redis_replies import NO_REDIS, SERVER, OwnServer, RealServer, real_server
 
 pytestmark = pytest.mark.skipif(not SERVER, reason=NO_REDIS)

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.shell.language.arithmetic import evaluate
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.language.arithmetic import evaluate
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shells import make_context, run
 
 NUMBERS = st.integers(0, 1000).map(str)

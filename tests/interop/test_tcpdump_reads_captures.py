@@ -9,13 +9,13 @@ import dns.message
 import dns.rrset
 import pytest
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.shell.commands.net.packet_filter import Seen, parse_filter
-from podwire.emulator.shell.commands.net.packet_text import LinePrinter
-from podwire.emulator.wire import pcapng
-from podwire.emulator.wire.describe import describe_frame
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import pcapng
+from podwire.emulator.net.wire.describe import describe_frame
+from podwire.emulator.userland.shell.commands.net.packet_filter import Seen, parse_filter
+from podwire.emulator.userland.shell.commands.net.packet_text import LinePrinter
 from tests.support.calico_kernels import CalicoSegment
 from tests.support.joined_kernels import Segment
 

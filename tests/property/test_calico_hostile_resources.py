@@ -22,7 +22,7 @@ from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.known_fields import unknown_fields
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.datastore import KVPair
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from tests.support.calico_policy_world import World
 from tests.support.effort import examples
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 from podwire.etcd.core import grpc
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.core.http2 import connection as h2

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import Prefix
-from podwire.emulator.netstack.ip.fib import Fib, Route
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.ip.fib import Fib, Route
 
 # Few bits, so that prefixes overlap.
 addresses = st.integers(0, 255).map(lambda n: n << 24)

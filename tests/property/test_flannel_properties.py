@@ -27,8 +27,8 @@ from podwire.agents.flannel.core.lease import (
 )
 from podwire.agents.flannel.core.leaser import Create, Decision, SubnetLeaser
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
-from podwire.emulator.addr import IP_MAX, Prefix, parse_ip
-from podwire.emulator.errors import ExhaustedError, WireError
+from podwire.emulator.base.errors import ExhaustedError, WireError
+from podwire.emulator.net.addr import IP_MAX, Prefix, parse_ip
 
 CONFIG = parse_network_config(b'{"Network":"10.3.0.0/27","SubnetLen":30}')
 NODES = 6

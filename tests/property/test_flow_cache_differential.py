@@ -8,16 +8,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import icmpv4, ipv4, tcp, udp, vxlan
-from podwire.emulator.wire.ethernet import Frame
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.wire.ethernet import Frame
 from tests.support.effort import examples
 from tests.support.joined_kernels import Segment
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.packet import Drop, Packet
+    from podwire.emulator.net.stack.packet import Drop, Packet
 
 RULES = """*nat
 :SVC - [0:0]

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import ipip, ipv4, tcp, udp
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.wire import ipip, ipv4, tcp, udp
 from tests.support.calico_kernels import CalicoSegment
 from tests.support.effort import examples
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.packet import Drop, Packet
+    from podwire.emulator.net.stack.packet import Drop, Packet
 
 RULES = """*filter
 :cali-tw - [0:0]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.netstack import gso
-from podwire.emulator.wire import ipv4, tcp
+from podwire.emulator.net.stack import gso
+from podwire.emulator.net.wire import ipv4, tcp
 
 u16, u32 = st.integers(0, 0xFFFF), st.integers(0, 0xFFFFFFFF)
 A, B = 0x0A020102, 0x0A020202

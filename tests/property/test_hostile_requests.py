@@ -13,11 +13,11 @@ from google.protobuf.descriptor import FieldDescriptor
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.dns.core.codec import Codec
-from podwire.emulator.dns.core.corefile import CorefileError
-from podwire.emulator.dns.core.message import NoReplyError, encode_query, parse_reply
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.userland.dns.core.codec import Codec
+from podwire.emulator.userland.dns.core.corefile import CorefileError
+from podwire.emulator.userland.dns.core.message import NoReplyError, encode_query, parse_reply
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.member import Member

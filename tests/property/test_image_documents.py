@@ -9,8 +9,8 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.oci.core.archives import read_archive
-from podwire.emulator.oci.core.documents import (
+from podwire.emulator.host.oci.core.archives import read_archive
+from podwire.emulator.host.oci.core.documents import (
     Config,
     ImageError,
     Manifest,
@@ -18,10 +18,10 @@ from podwire.emulator.oci.core.documents import (
     digest_of,
     read_document,
 )
-from podwire.emulator.oci.core.hosts import parse_hosts
-from podwire.emulator.oci.core.logins import helper_for, logins_for, parse_config
-from podwire.emulator.oci.core.records import read_record
-from podwire.emulator.oci.core.registries import Challenge, complaint
+from podwire.emulator.host.oci.core.hosts import parse_hosts
+from podwire.emulator.host.oci.core.logins import helper_for, logins_for, parse_config
+from podwire.emulator.host.oci.core.records import read_record
+from podwire.emulator.host.oci.core.registries import Challenge, complaint
 
 MACHINE = "amd64"
 EMPTY = digest_of(b"{}")

@@ -12,9 +12,9 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.oci.core.documents import ImageError
-from podwire.emulator.oci.unpacking import unpack
-from podwire.emulator.runtime.removal import remove
+from podwire.emulator.base.files.removal import remove
+from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.unpacking import unpack
 from tests.support.image_archives import digest, entry, pack
 
 PARTS = ("a", "b", "..", ".", "", ".wh.a", ".wh..wh..opq", ".wh...", "outside")

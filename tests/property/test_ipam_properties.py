@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
 from podwire.agents.cni.ipam import Range, candidates, parse_ranges
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from tests.support.effort import examples
 
 CONF = {"subnet": "10.2.59.0/28"}

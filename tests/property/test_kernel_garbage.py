@@ -5,11 +5,11 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.skb import Skb
-from podwire.emulator.wire import icmpv4, ipv4, tcp, udp, vxlan
-from podwire.emulator.wire.arp import Arp
-from podwire.emulator.wire.ethernet import Frame
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.wire.arp import Arp
+from podwire.emulator.net.wire.ethernet import Frame
 from tests.support.effort import examples
 from tests.support.joined_kernels import Segment
 

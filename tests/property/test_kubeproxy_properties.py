@@ -12,9 +12,9 @@ from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, Profile, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.iptables import IptablesProxier
-from podwire.emulator.addr import Prefix
-from podwire.emulator.netstack.hooks import AddressType
-from podwire.emulator.netstack.netfilter import Netfilter
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.hooks import AddressType
+from podwire.emulator.net.stack.netfilter import Netfilter
 from tests.support.effort import examples
 
 keys = st.builds(

@@ -17,17 +17,17 @@ from podwire.agents.apiserver import body, definitions
 from podwire.agents.apiserver.negotiate import JSON, PROTOBUF, YAML
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubeproxy.core.model import read_service, read_slices
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.lifecycle import prepare_create
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.apimachinery.table import TableOptions, table
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.table import TableOptions, table
 from tests.property.test_null_members import SPECS, merged
 from tests.support.effort import examples
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 NOW_S: Final = 1_700_000_000.0
 _SHAPES: Final = Path(definitions.__file__).with_name("data") / "shapes.json.gz"

@@ -9,15 +9,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.netstack.hooks import Hook
-from podwire.emulator.netstack.netfilter import Netfilter, run_iptables, run_iptables_save
-from podwire.emulator.netstack.netfilter.checks import all_bounds
-from podwire.emulator.netstack.packet import Packet
+from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables, run_iptables_save
+from podwire.emulator.net.stack.netfilter.checks import all_bounds
+from podwire.emulator.net.stack.packet import Packet
 from tests.property.test_netfilter_properties import View, build
 from tests.support.effort import examples
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netfilter.rules import Table
+    from podwire.emulator.net.stack.netfilter.rules import Table
 
 USER = ["A", "B", "C", "D"]
 BUILTIN = ["PREROUTING", "OUTPUT", "POSTROUTING"]

@@ -10,20 +10,20 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.hooks import AddressType, Hook
-from podwire.emulator.netstack.netfilter import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.hooks import AddressType, Hook
+from podwire.emulator.net.stack.netfilter import (
     Netfilter,
     run_conntrack,
     run_iptables,
     run_iptables_restore,
     run_iptables_save,
 )
-from podwire.emulator.netstack.netfilter.iptables.command import CommandParser
-from podwire.emulator.netstack.netfilter.iptables.lexer import quote, tokenize
-from podwire.emulator.netstack.netfilter.rewrite import rewrite_bytes
-from podwire.emulator.netstack.packet import Drop, Packet
-from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser
+from podwire.emulator.net.stack.netfilter.iptables.lexer import quote, tokenize
+from podwire.emulator.net.stack.netfilter.rewrite import rewrite_bytes
+from podwire.emulator.net.stack.packet import Drop, Packet
+from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from tests.support.effort import examples
 
 ADDRESSES = st.integers(1, 0xFFFFFFFE)

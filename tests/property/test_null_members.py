@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 from podwire.agents.apiserver import definitions
-from podwire.emulator.apimachinery import strict
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.lifecycle import prepare_create
-from podwire.emulator.apimachinery.objects import copy_json
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.apimachinery.table import TableOptions, table
+from podwire.emulator.kube.apimachinery import strict
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
+from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 NOW_S: Final = 1_700_000_000.0
 LABELS: Final = {"app": "web"}

@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from podwire.agents.apiserver.definitions import protobuf_decoder, shapes
 from podwire.agents.apiserver.spdy import SpdyError, SpdyServer
-from podwire.emulator.apimachinery import mergepatch, strategic, strict
-from podwire.emulator.apimachinery.labels import SelectorError, parse
-from podwire.emulator.apimachinery.objects import copy_json
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.kube.apimachinery import mergepatch, strategic, strict
+from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
+from podwire.emulator.kube.apimachinery.objects import copy_json
 
 names = st.sampled_from(["a", "b", "c", "d"])
 images = st.sampled_from(["x:1", "x:2", "y"])

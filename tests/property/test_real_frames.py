@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.linux.core.frames import (
+from podwire.emulator.host.linux.core.frames import (
     GSO_TCPV4,
     GSO_UDP_L4,
     HEADER,
@@ -15,8 +15,8 @@ from podwire.emulator.linux.core.frames import (
     read_frame,
     write_frame,
 )
-from podwire.emulator.netstack import gso
-from podwire.emulator.wire import ipv4, tcp, udp
+from podwire.emulator.net.stack import gso
+from podwire.emulator.net.wire import ipv4, tcp, udp
 
 A, B = 0x0A020102, 0x0A020202
 ETHERNET = ethernet_header(b"\x02\0\0\0\0\x01")

@@ -17,7 +17,7 @@ from podwire.agents.controllers.deployment.core.rollout import (
 )
 from podwire.agents.controllers.shared.core.actions import Create, Patch
 from podwire.agents.controllers.shared.core.replicas import plan_replicas
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.client.meta import format_time
 from tests.support.effort import examples
 
 Object = dict[str, Any]

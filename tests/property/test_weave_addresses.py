@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import Prefix
+from podwire.emulator.net.addr import Prefix
 from tests.support.effort import examples
 from tests.support.weave_addresses import Mesh
 

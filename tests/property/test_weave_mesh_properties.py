@@ -17,7 +17,7 @@ from podwire.agents.weave.core.mesh.records import DEFINITIONS, emit_record, par
 from podwire.agents.weave.core.mesh.routes import Routes
 from podwire.agents.weave.core.mesh.topology import Topology
 from podwire.agents.weave.core.mesh.wire import Wire
-from podwire.emulator.wire.sleeve import parse_frames
+from podwire.emulator.net.wire.sleeve import parse_frames
 
 NAMES = st.integers(1, 8)
 U64 = st.integers(0, 2**64 - 1)

@@ -8,14 +8,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.devices.impairment import Impairment
-from podwire.emulator.netstack.devices.underlay import Whole
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.wire import ipv4
-from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.stack.devices.underlay import Whole
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.wire import ipv4
+from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from tests.support.effort import examples
 from tests.support.joined_kernels import Segment
 from tests.support.tcp_transfers import connected, transfer

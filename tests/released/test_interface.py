@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.released.checkout import THIS, Checkout
 from tests.released.command_line import command_line, no_longer_works
 from tests.released.write import serving

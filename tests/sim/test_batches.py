@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, Any
 import msgpack
 import pytest
 
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.cluster.virtual import ADMIN, VirtualCluster, access_of
-from podwire.emulator.kubeclient.batches import BATCH_PATH, BATCH_TYPE, BatchingClient
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.resource import NODES, PODS
-from podwire.emulator.kubeclient.rest import RawResponse
-from podwire.emulator.sim.network import FabricNetwork
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.cluster import ADMIN, VirtualCluster, access_of
+from podwire.emulator.kube.client.batches import BATCH_PATH, BATCH_TYPE, BatchingClient
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import NODES, PODS
+from podwire.emulator.kube.client.rest import RawResponse
+from podwire.emulator.net.sim.network import FabricNetwork
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.rest import RestClient
 
 STATUS = "/api/v1/namespaces/default/pods/{}/status"
 MERGE = "application/merge-patch+json"

@@ -10,17 +10,17 @@ from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.devices.impairment import Impairment
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.sim.segment import Segment
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.sim.segment import Segment
+from podwire.emulator.net.sim.world import World, simulate
+from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import bgp, speaker_config
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.devices.underlay import Underlay
+    from podwire.emulator.net.stack.devices.underlay import Underlay
 
 BLOCKS = ["192.168.1.0/26", "192.168.2.0/26"]
 HOLD_S = 240

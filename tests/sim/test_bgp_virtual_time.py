@@ -10,15 +10,15 @@ import pytest
 from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.sim.world import World, simulate
 from tests.support.bgp_speakers import bgp, calico_bgp, speaker_config
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.bird.core.config import BgpConfig
-    from podwire.emulator.sim.host import SimHost
+    from podwire.emulator.net.sim.host import SimHost
 
 
 class Node:

@@ -13,7 +13,7 @@ from podwire.agents.calico.kubecontrollers.node import NodeController
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.store.client import ResourceClient
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.world import World, simulate
 from tests.support.calico_memory import MemoryDatastore
 
 if TYPE_CHECKING:

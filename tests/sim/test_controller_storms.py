@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.cluster.virtual import VirtualCluster
-from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.meta import controller_of, is_deleting, name_of, uid_of
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.meta import controller_of, is_deleting, name_of, uid_of
+from podwire.emulator.kube.client.resource import (
     DEPLOYMENTS,
     PODDISRUPTIONBUDGETS,
     PODS,
     REPLICASETS,
     SERVICES,
 )
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.world import World, simulate
 from tests.support.effort import examples
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ import random
 
 import pytest
 
-from podwire.emulator.runtime.clock import loop_clock
-from podwire.emulator.runtime.role import RoleEnv
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.core.v2.errors import V2Error
 from podwire.etcd.core.v2.request import Change
 from podwire.etcd.server import EtcdConfig, EtcdServer

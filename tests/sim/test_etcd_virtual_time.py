@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.client import CompactedError, EtcdAccess, EtcdClient, EtcdError
 from podwire.etcd.client.channel import Channel
 from tests.support.etcd_auth_calls import Caller

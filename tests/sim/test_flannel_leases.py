@@ -14,8 +14,8 @@ from podwire.agents.flannel.core.lease import format_key
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.agents.flannel.registry import LeaseRegistry
-from podwire.emulator.sim.fabric import LinkQuality
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.core.errors import Code
 from podwire.etcd.server.config import EtcdConfig
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from podwire.agents.flannel.core.lease import Lease
-    from podwire.emulator.sim.host import SimHost
+    from podwire.emulator.net.sim.host import SimHost
 
 ETCD = "172.17.4.51"
 DAY_S = 86400.0

@@ -15,14 +15,14 @@ from podwire.agents.flannel.daemon import FlannelConfig, run_flannel
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.iptables import IptablesProxier
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.sim.fabric import LinkQuality
-from podwire.emulator.sim.segment import Segment
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.sim.segment import Segment
+from podwire.emulator.net.sim.world import World, simulate
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.records import NeighState
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import run_etcd

@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.simulated import start_nodes
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.sim.fabric import LinkQuality
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.kubelet.core.sandbox import Sandbox
-    from podwire.emulator.cluster.simulated import SimulatedNode
+    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 NETWORK = load_spec("network: {type: gossip}").network
 

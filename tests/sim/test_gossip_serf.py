@@ -29,7 +29,7 @@ from podwire.agents.gossip.core.serf.messages import (
 )
 from podwire.agents.gossip.core.serf.queries import CONFLICT, NameVote
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from tests.support.gossip_members import GossipWorld, Host
 
 OUTSIDE = 0x0A0000FE

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.apiserver.heartbeats import renewed
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.cluster.virtual import ADMIN, VirtualCluster, access_of
-from podwire.emulator.kubeclient.heartbeats import USUAL_AFTER_FAILURE, KubeletClient
-from podwire.emulator.kubeclient.resource import LEASES, NODES, Resource
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.sim.network import FabricNetwork
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.cluster import ADMIN, VirtualCluster, access_of
+from podwire.emulator.kube.client.heartbeats import USUAL_AFTER_FAILURE, KubeletClient
+from podwire.emulator.kube.client.resource import LEASES, NODES, Resource
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.sim.network import FabricNetwork
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

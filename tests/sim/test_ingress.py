@@ -12,10 +12,10 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from podwire.emulator.kubeclient.errors import ApiUnreachableError
-from podwire.emulator.kubeclient.resource import INGRESSES
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.workloads.tls_files import self_signed
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.kube.client.resource import INGRESSES
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.userland.workloads.tls_files import self_signed
 from tests.support.certificates import names_in, trusting
 
 if TYPE_CHECKING:

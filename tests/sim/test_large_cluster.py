@@ -16,10 +16,10 @@ from podwire.agents.flannel.core.lease import (
 from podwire.agents.flannel.network import Flannel
 from podwire.agents.flannel.parts.control_plane import SUBNETS
 from podwire.agents.node.boot import mac_of
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.cluster.simulated import ETCD, entry_of, start_nodes
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.simulated import ETCD, entry_of, start_nodes
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.client import EtcdClient, Put
 from podwire.etcd.core.txn import MAX_TXN_OPS
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.kubelet.core.sandbox import Sandbox
-    from podwire.emulator.cluster.simulated import SimulatedNode
+    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 NODES = 1000
 PODS = 110

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster import starting
-from podwire.emulator.cluster.plan import make_plan
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.cluster.supervisor import Supervisor
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.sim.world import simulate
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.supervisor import starting
+from podwire.emulator.cluster.supervisor.daemon import Supervisor
+from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.sim.world import World
+    from podwire.emulator.net.sim.world import World
 
 SERVERS = ("etcd", "controlplane")
 

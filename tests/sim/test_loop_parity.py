@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.sim.world import simulate
+from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import Prefix
-from podwire.emulator.cluster.simulated import start_nodes
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.sim.world import World, simulate
 from tests.support.beacon_network import Beacon
 
 if TYPE_CHECKING:

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.simulated import start_nodes
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from pathlib import Path

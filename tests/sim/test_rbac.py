@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from podwire import Cluster
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
-    from podwire.emulator.apimachinery.status import StatusError
+    from podwire.emulator.kube.apimachinery.status import StatusError
 
 WORKLOADS = """
 apiVersion: v1

@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from podwire.emulator.runtime.relay import Relays, Stream
+from podwire.emulator.net.aio.relay import Relays, Stream
 from tests.support.bridged_pods import BridgedPods, play
 
 PORT = 80

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 import podwire
-from podwire.emulator.kubeclient.resource import EVENTS
+from podwire.emulator.kube.client.resource import EVENTS
 
 MANIFEST = """\
 apiVersion: v1

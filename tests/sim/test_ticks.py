@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from podwire.emulator.runtime.ticks import next_tick, until_tick
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.base.ticks import next_tick, until_tick
+from podwire.emulator.net.sim.world import World, simulate
 
 
 def test_periods_that_began_at_different_times_end_together() -> None:

@@ -11,10 +11,10 @@ import pytest
 from aiohttp import web
 
 import podwire
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.kubeclient.resource import PODS
-from podwire.emulator.sim.loop import SimLoop
-from podwire.emulator.sim.world import World
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.net.sim.world import World
 
 if TYPE_CHECKING:
     from pathlib import Path

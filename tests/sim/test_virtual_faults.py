@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable

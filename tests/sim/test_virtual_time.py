@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.sim.fabric import LinkQuality
-from podwire.emulator.sim.loop import NotSimulatedError, StalledError
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.sim.loop import NotSimulatedError, StalledError
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
-    from podwire.emulator.sim.host import SimHost
+    from podwire.emulator.net.sim.host import SimHost
 
 
 def two_hosts(world: World) -> tuple[SimHost, SimHost]:

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.weave.core.ipam.allocator import CHANNEL, RETRY_S, Allocator
 from podwire.agents.weave.core.ipam.messages import NodeId
-from podwire.emulator.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 from tests.support.effort import examples
 from tests.support.weave_peers import Machine, MeshWorld
 

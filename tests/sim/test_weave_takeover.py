@@ -9,15 +9,15 @@ import pytest
 
 from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.network import Weave
-from podwire.emulator.addr import Prefix
-from podwire.emulator.cluster.simulated import start_nodes
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.cluster.virtual.simulated import start_nodes
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from podwire.emulator.cluster.simulated import SimulatedNode
+    from podwire.emulator.cluster.virtual.simulated import SimulatedNode
 
 POOL = Prefix.parse("10.32.0.0/12")
 

@@ -7,7 +7,7 @@ import json
 from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
 
-from podwire.emulator.kubeclient.config import KubeConfig
+from podwire.emulator.kube.client.config import KubeConfig
 
 TIMEOUT_S: Final = 30.0
 # The path before the resource's name, and whether it is in a namespace.

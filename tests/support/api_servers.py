@@ -26,15 +26,15 @@ from cryptography.x509.oid import NameOID
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.apiserver.daemon import serve
 from podwire.agents.apiserver.store import Change, Stored, Written
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from podwire.agents.apiserver.inside import InsideAccess
     from podwire.agents.apiserver.store import Store
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 TOKEN = "test-token"
 KUBELET_TOKEN = "kubelet-token"

@@ -16,15 +16,15 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from podwire.agents.cni.runtime import bridged_pods
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import Network, NodeNetwork
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.shell.context import Command
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.userland.shell.context import Command
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
 PORT: Final = 7000
 EVERY_S: Final = 0.2

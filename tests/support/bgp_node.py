@@ -23,13 +23,13 @@ from podwire.agents.bird.core.filters.language import (
 from podwire.agents.bird.core.messages.capabilities import Capabilities
 from podwire.agents.bird.core.net import Net, parse_address
 from podwire.agents.bird.netlink import NamespacePort
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import HandPeer, bgp, channel, speaker_config
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 
 TUNNEL = Filter(

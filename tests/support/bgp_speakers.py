@@ -29,7 +29,7 @@ from podwire.agents.bird.core.messages.message import (
 )
 from podwire.agents.bird.core.net import Afi, Net, format_address
 from podwire.agents.bird.core.speaker import Speaker
-from podwire.emulator.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

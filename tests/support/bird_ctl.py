@@ -16,7 +16,7 @@ from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.server import BirdControl
 from podwire.agents.bird.daemon import BirdDaemon
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

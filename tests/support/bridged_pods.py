@@ -7,18 +7,18 @@ import contextlib
 import random
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import loop_clock
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.kernel_timers import KernelTimers
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from podwire.emulator.runtime.stack import Resolver
+    from podwire.emulator.net.aio.stack import Resolver
 
 EPOCH_S: Final = 1_525_874_322.0
 LIMIT_S: Final = 1000.0

@@ -19,7 +19,7 @@ from podwire.agents.calico.store.datastore import (
     Query,
     Update,
 )
-from podwire.emulator.runtime.clock import Clock
+from podwire.emulator.base.clock import Clock
 from podwire.etcd.client import EtcdClient
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.etcd_servers import memory_etcd

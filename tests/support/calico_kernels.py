@@ -8,13 +8,13 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.joined_kernels import Segment
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 LINK_LOCAL = parse_ip("169.254.1.1")
 HOST_MAC = b"\xee" * 6

@@ -11,12 +11,12 @@ from podwire.agents.calico.kubecontrollers.core.conversion import endpoint_label
 from podwire.agents.calico.resources.kinds import endpoint_name, new_resource, resource_key
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.datastore import KVPair
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
 from tests.support.calico_kernels import CalicoSegment
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.packet import Drop, Packet
+    from podwire.emulator.net.stack.packet import Drop, Packet
 
 Object = dict[str, Any]
 NODE = "172.17.4.201"

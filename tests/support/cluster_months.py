@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import DECODED_S, WATCH_RING_S
-from podwire.emulator.kubeclient import errors
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, PODS, SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
+from podwire.emulator.kube.client import errors
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
 from podwire.etcd.client import Delete, EtcdClient, Put
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import json
 import shlex
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.host.sockets.control import ControlClient
 from tests.support.harness import wait_for
 
 if TYPE_CHECKING:

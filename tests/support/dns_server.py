@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Any
 import dns.rcode
 import dns.rdatatype
 
-from podwire.emulator.dns.core.cluster import ClusterNames
-from podwire.emulator.dns.core.corefile import parse_corefile
-from podwire.emulator.dns.core.message import Client, Reply, Request
-from podwire.emulator.dns.core.server import DnsServer, Environment, build_server
+from podwire.emulator.userland.dns.core.cluster import ClusterNames
+from podwire.emulator.userland.dns.core.corefile import parse_corefile
+from podwire.emulator.userland.dns.core.message import Client, Reply, Request
+from podwire.emulator.userland.dns.core.server import DnsServer, Environment, build_server
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.emulator.dns.core.message import Exchange
+    from podwire.emulator.userland.dns.core.message import Exchange
 
 CLIENT = Client("10.244.1.9", 40000, "udp")
 NOW = 1_800_000_000.0

@@ -6,14 +6,14 @@ import asyncio
 import random
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.hooks import AddressType
-from podwire.emulator.netstack.netfilter import Netfilter
-from podwire.emulator.netstack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo, NeighState
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.hooks import AddressType
+from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo, NeighState
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.ip.fib import Route
+    from podwire.emulator.net.stack.ip.fib import Route
 
 
 class RememberingKernel:

@@ -17,9 +17,9 @@ from podwire.agents.gossip.core.serf.member import SerfMember
 from podwire.agents.gossip.daemon import Directory, GossipDaemon
 from podwire.agents.gossip.host import HostSockets
 from podwire.agents.gossip.parts.serf import SerfTools
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable

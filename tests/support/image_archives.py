@@ -13,7 +13,7 @@ import tarfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.oci.core.documents import ARCHITECTURES
+from podwire.emulator.host.oci.core.documents import ARCHITECTURES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

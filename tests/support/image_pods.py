@@ -9,11 +9,11 @@ import socket
 from collections import Counter
 from typing import TYPE_CHECKING, Any, cast
 
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.shell.context import Buffer
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.http import Exchange, Head
-from podwire.emulator.workloads.context import ContainerContext
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.http import Exchange, Head
+from podwire.emulator.userland.workloads.context import ContainerContext
 from tests.support.bridged_pods import LIMIT_S, BridgedPods, play
 
 if TYPE_CHECKING:

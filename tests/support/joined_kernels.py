@@ -8,14 +8,14 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.devices.underlay import Whole
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.devices.underlay import Whole
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.netstack.sock.ping import EchoAnswer
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.sock.ping import EchoAnswer
 
 MAX_TURNS = 1000
 

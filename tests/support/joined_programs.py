@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.linux.core.remedies import explain
-from podwire.emulator.linux.trials import attempt, read_machine, use_user_namespace
+from podwire.emulator.host.linux.core.remedies import explain
+from podwire.emulator.host.linux.trials import attempt, read_machine, use_user_namespace
 from tests.support.harness import COMMAND_TIMEOUT_S, Done, Podwire
 from tests.support.other_users import NOBODY
 from tests.support.readable_copy import readable_copy

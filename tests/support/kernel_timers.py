@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.stack.kernel import Kernel
 
 
 class KernelTimers:

@@ -40,7 +40,7 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 import yaml
 
-from podwire.emulator.runtime.clock import Clock
+from podwire.emulator.base.clock import Clock
 from tests.support.api_servers import TOKEN, api_server
 
 if TYPE_CHECKING:

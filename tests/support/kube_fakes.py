@@ -17,21 +17,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from aiohttp import web
 
 from podwire.agents.apiserver.definitions import shapes
-from podwire.emulator.apimachinery import mergepatch, strategic
-from podwire.emulator.kubeclient import resource as resource_constants
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.controller import Controller
-from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.meta import format_time, key_of, name_of, namespace_of
-from podwire.emulator.kubeclient.resource import PODS, Resource
-from podwire.emulator.kubeclient.rest import EVENT_BATCH
-from podwire.emulator.runtime.clock import Clock, real_clock
-from podwire.emulator.runtime.rng import seeded_rng
+from podwire.emulator.base.clock import Clock, real_clock
+from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.kube.apimachinery import mergepatch, strategic
+from podwire.emulator.kube.client import resource as resource_constants
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.controller import Controller
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.meta import format_time, key_of, name_of, namespace_of
+from podwire.emulator.kube.client.resource import PODS, Resource
+from podwire.emulator.kube.client.rest import EVENT_BATCH
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.rest import RestClient
 
     Object = dict[str, Any]
 

@@ -15,14 +15,14 @@ from podwire.agents.cni.portmap import WithHostPorts
 from podwire.agents.cni.runtime import SandboxNetwork
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.daemon import Kubelet
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.shell.http import Exchange
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.http import Exchange
 from tests.support.kernel_timers import KernelTimers
 
 if TYPE_CHECKING:

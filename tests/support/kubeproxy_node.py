@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from podwire.agents.kubeproxy.core.model import Backends
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.daemon import make_proxier
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.netstack.hooks import AddressType, Hook
-from podwire.emulator.netstack.netfilter import Netfilter
-from podwire.emulator.netstack.packet import UDP, DropReason, Packet
-from podwire.emulator.wire import ipv4
-from podwire.emulator.wire.tcp import SYN, Tcp
-from podwire.emulator.wire.udp import Udp
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.hooks import AddressType, Hook
+from podwire.emulator.net.stack.netfilter import Netfilter
+from podwire.emulator.net.stack.packet import UDP, DropReason, Packet
+from podwire.emulator.net.wire import ipv4
+from podwire.emulator.net.wire.tcp import SYN, Tcp
+from podwire.emulator.net.wire.udp import Udp
 
 if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import Endpoint, Key, ServicePort

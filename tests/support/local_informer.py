@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.store import Store
+from podwire.emulator.kube.client.store import Store
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.informer import Handler
-    from podwire.emulator.kubeclient.store import IndexFunction
+    from podwire.emulator.kube.client.informer import Handler
+    from podwire.emulator.kube.client.store import IndexFunction
 
 
 class Collection:

@@ -32,16 +32,16 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.nginx.image_files import DEFAULT_FILES
-from podwire.emulator.nginx.programs import container_program
-from podwire.emulator.runtime.clock import loop_clock
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.shell.context import Buffer
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.sim.loop import SimLoop
-from podwire.emulator.workloads.context import ContainerContext
+from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.nginx.programs import container_program
+from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.workloads.context import ContainerContext
 from tests.support.client_versions import CACHE
 from tests.support.kernel_timers import KernelTimers
 

@@ -11,9 +11,9 @@ import tempfile
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from podwire.emulator.nginx.core.build import load
-from podwire.emulator.nginx.core.syntax import ConfigError
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.userland.nginx.core.build import load
+from podwire.emulator.userland.nginx.core.syntax import ConfigError
+from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.nginx_answers import NGINX
 
 RECORDED: Final = Path(__file__).parents[1] / "unit" / "nginx" / "refusals.txt"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from podwire.emulator.linux import calls
+from podwire.emulator.host.linux import calls
 
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 

@@ -16,10 +16,10 @@ import subprocess
 import sys
 import time
 
-from podwire.emulator.addr import Prefix, parse_ip, parse_mac
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 
 OUR_MAC, REAL_MAC = "02:00:00:00:00:0a", "02:00:00:00:00:0b"
 OURS, REAL = ("172.31.0.1", 8472), ("172.31.0.2", 8472)

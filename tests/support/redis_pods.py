@@ -6,10 +6,10 @@ import asyncio
 import random
 from typing import TYPE_CHECKING
 
-from podwire.emulator.redis.core.cli_format import shown
-from podwire.emulator.redis.core.resp import Reply, ReplyParser, encode_request
-from podwire.emulator.redis.daemon import Surroundings, serve
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.userland.redis.core.cli_format import shown
+from podwire.emulator.userland.redis.core.resp import Reply, ReplyParser, encode_request
+from podwire.emulator.userland.redis.daemon import Surroundings, serve
+from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.bridged_pods import LIMIT_S, BridgedPods, play
 
 if TYPE_CHECKING:

@@ -24,10 +24,10 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.redis.core.cli_format import shown
-from podwire.emulator.redis.core.config import Config
-from podwire.emulator.redis.core.resp import ReplyParser
-from podwire.emulator.redis.core.server import Server
+from podwire.emulator.userland.redis.core.cli_format import shown
+from podwire.emulator.userland.redis.core.config import Config
+from podwire.emulator.userland.redis.core.resp import ReplyParser
+from podwire.emulator.userland.redis.core.server import Server
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

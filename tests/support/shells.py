@@ -6,13 +6,13 @@ import asyncio
 import random
 from typing import Any, cast
 
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import Clock, real_clock
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.shell.commands.table import node_commands
-from podwire.emulator.shell.context import Buffer, ShellContext
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.base.clock import Clock, real_clock
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.shell.commands.table import node_commands
+from podwire.emulator.userland.shell.context import Buffer, ShellContext
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.run import run_command
 
 EPOCH = 1_525_874_322.0
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import random
 
-from podwire.emulator.runtime.clock import loop_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.base.role import RoleEnv
 from podwire.etcd.server import EtcdConfig, run_etcd
 
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     import asyncio
 
-    from podwire.emulator.runtime.stack import StackNetwork, StackServer
+    from podwire.emulator.net.aio.stack import StackNetwork, StackServer
 
 
 class SmallRedis:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 
 if TYPE_CHECKING:
     from tests.support.joined_kernels import Segment

@@ -10,7 +10,7 @@ import socket
 import subprocess
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.plan import LAST_BLOCK, claim_address, preferred_block
+from podwire.emulator.cluster.spec.plan import LAST_BLOCK, claim_address, preferred_block
 from tests.support.harness import WARM_PODWIRE
 
 if TYPE_CHECKING:

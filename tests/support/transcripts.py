@@ -34,28 +34,28 @@ from podwire.agents.kubelet.container import Container, ContainerStartError
 from podwire.agents.kubelet.core.environment import command_line
 from podwire.agents.kubelet.core.sandbox import Sandbox
 from podwire.agents.kubelet.core.spec import ContainerSpec
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import loop_clock
-from podwire.emulator.runtime.role import RoleEnv
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.shell.commands.table import image_commands, node_commands
-from podwire.emulator.shell.context import Buffer, ShellContext
-from podwire.emulator.shell.disk_files import DiskFiles
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.proc_sys import ProcSys
-from podwire.emulator.shell.run import run_command
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.commands.table import image_commands, node_commands
+from podwire.emulator.userland.shell.context import Buffer, ShellContext
+from podwire.emulator.userland.shell.disk_files import DiskFiles
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.proc_sys import ProcSys
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.kernel_timers import KernelTimers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.workloads.image import PulledImage
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.workloads.image import PulledImage
 
 EPOCH_S: Final = 1_525_874_322.0
 # Seconds of virtual time one command may take.

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgpack
 
-from podwire.emulator.linux import calls
+from podwire.emulator.host.linux import calls
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -232,8 +232,10 @@ if __name__ == "__main__":
         if not module.name.endswith(".__main__"):
             importlib.import_module(module.name)
     from podwire.agents.apiserver.definitions import shapes
-    from podwire.emulator.cluster import immortal, order, order_file, roles, spec
-    from podwire.emulator.runtime.memory import use_large_pages
+    from podwire.emulator.base.cpython import immortal, order, order_file
+    from podwire.emulator.base.cpython.memory import use_large_pages
+    from podwire.emulator.cluster.components import roles
+    from podwire.emulator.cluster.spec import cluster_file as spec
 
     # What each cluster would compute again.
     shapes()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.agents.weave.core.channel import Peer
 from podwire.agents.weave.core.ipam.allocator import Allocator
 from podwire.agents.weave.core.ipam.messages import NodeId
-from podwire.emulator.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -12,8 +12,8 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.sockets.control import ControlClient
 from tests.support.waiting import until
 from tests.torture.bad_machine import CLOCK, SYNC
 

@@ -8,7 +8,7 @@ from collections import defaultdict
 from ipaddress import IPv4Network
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.runtime.control import ControlClient
+from podwire.emulator.host.sockets.control import ControlClient
 from tests.torture.agreement import NodeState, disagreements
 
 if TYPE_CHECKING:

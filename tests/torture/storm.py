@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import aiohttp
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 from tests.support.harness import Podwire, processes_of
 from tests.torture.breaking import Breaker
 from tests.torture.clients import Asker, Writer

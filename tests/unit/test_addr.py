@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
 
 
 @given(st.integers(0, 2**32 - 1))

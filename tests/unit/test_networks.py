@@ -12,9 +12,9 @@ import pytest
 
 import podwire
 from podwire.agents import networks
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.support.other_packages import metadata_of, write_metadata
 
 if TYPE_CHECKING:
@@ -51,8 +51,8 @@ def test_only_a_network_s_own_folder_knows_its_name() -> None:
     package = Path(podwire.__file__).parent
     outside = [*(package / "emulator").rglob("*.py"), *(package / "agents/node").rglob("*.py")]
     # They write cluster files for people who come from kind and k3d.
-    outside.remove(package / "emulator/cluster/other_tools.py")
-    outside.remove(package / "emulator/cluster/kind_config/translation.py")
+    outside.remove(package / "emulator/cluster/spec/other_tools.py")
+    outside.remove(package / "emulator/cluster/spec/kind_config/translation.py")
     assert len(outside) > 100
     # Parsing only files with a quoted name takes a twentieth of the time.
     quoted = [f"{quote}{name}{quote}" for name in networks.NAMES for quote in "'\""]

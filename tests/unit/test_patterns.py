@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.patterns import Pattern
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.patterns import Pattern
 from tests.support.dns_server import NameServer
 from tests.support.nginx_answers import OwnServer, configuration
 from tests.support.shells import run

@@ -1,7 +1,7 @@
 """HTTPS requests to webhooks: to a Service over the emulated network, or to a URL.
 
 The API server has no address in the emulated network, so a node's kubelet sends what is meant for
-there (agents/kubelet/http_proxy.py); it checks the certificate, too.
+there (agents/kubelet/api/http_proxy.py); it checks the certificate, too.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from urllib.parse import urlsplit
 import aiohttp
 
 from podwire.agents.apiserver import httpproxy
-from podwire.emulator.apimachinery.objects import dig
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.runtime.webhook_tls import trusting, why_not_trusted
+from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.nodeproxy import NodeProxy
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Bytes of an answer, which may patch the largest object.
 MAX_ANSWER_BYTES: Final = 6 * 1024 * 1024

@@ -12,11 +12,11 @@ from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
 from podwire.agents.apiserver.admission.core.request import GROUP, AdmissionRequest, attributes
 from podwire.agents.apiserver.admission.core.typed import Types
 from podwire.agents.apiserver.definitions import shapes, with_types
-from podwire.emulator.apimachinery import podsecurity
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.convert import from_storage, to_storage
-from podwire.emulator.apimachinery.lifecycle import complete_create
-from podwire.emulator.apimachinery.objects import copy_json, dig, items, name_of
+from podwire.emulator.kube.apimachinery import podsecurity
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
+from podwire.emulator.kube.apimachinery.lifecycle import complete_create
+from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, name_of
 
 if TYPE_CHECKING:
     import logging
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.sharing import Threads
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
     # (user, attributes of SubjectAccessReview) → whether he may, and why.
     Authorize = Callable[[UserInfo, dict[str, str]], tuple[bool, str]]
@@ -293,7 +293,11 @@ class AdmissionControl:
 
     def names(self, request: AdmissionRequest, version: str, uid: str) -> Obj:
         """The variables of expressions."""
-        from podwire.emulator.apimachinery.cel.authorization import Decision, Question, authorizer
+        from podwire.emulator.kube.apimachinery.cel.authorization import (
+            Decision,
+            Question,
+            authorizer,
+        )
 
         def decide(question: Question, verb: str) -> Decision:
             if self._authorize is None:
@@ -349,7 +353,7 @@ class AdmissionControl:
 
     def _secure_namespace(self, request: AdmissionRequest) -> None:
         """Refuse wrong labels, and warn of pods that a new level would refuse."""
-        from podwire.emulator.apimachinery import fielderrors as fe
+        from podwire.emulator.kube.apimachinery import fielderrors as fe
 
         limits, wrong = podsecurity.limits_of(dig(request.obj, "metadata", "labels"))
         before, had = podsecurity.limits_of(dig(request.old, "metadata", "labels"))

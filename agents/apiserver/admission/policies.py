@@ -16,19 +16,19 @@ from podwire.agents.apiserver.admission.core.policies import (
     refused,
 )
 from podwire.agents.apiserver.admission.core.request import selectors_fit, version_meant
-from podwire.emulator.apimachinery.cel.program import Budget
-from podwire.emulator.apimachinery.convert import from_storage
-from podwire.emulator.apimachinery.labels import from_label_selector
-from podwire.emulator.apimachinery.objects import dig, items, name_of
-from podwire.emulator.apimachinery.status import StatusError, forbidden
+from podwire.emulator.kube.apimachinery.cel.program import Budget
+from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.labels import from_label_selector
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
+from podwire.emulator.kube.apimachinery.status import StatusError, forbidden
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # Where policies are stored, and their bindings.
 _VALIDATING: Final = ("validatingadmissionpolicies", "validatingadmissionpolicybindings")

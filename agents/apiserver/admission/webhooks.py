@@ -12,9 +12,9 @@ from podwire.agents.apiserver.admission.calls import CallError
 from podwire.agents.apiserver.admission.core import review
 from podwire.agents.apiserver.admission.core.request import selectors_fit, version_meant
 from podwire.agents.apiserver.patching import json_patch
-from podwire.emulator.apimachinery.lifecycle import new_uid
-from podwire.emulator.apimachinery.objects import dump_json, items, name_of
-from podwire.emulator.apimachinery.status import StatusError, forbidden, internal
+from podwire.emulator.kube.apimachinery.lifecycle import new_uid
+from podwire.emulator.kube.apimachinery.objects import dump_json, items, name_of
+from podwire.emulator.kube.apimachinery.status import StatusError, forbidden, internal
 
 if TYPE_CHECKING:
     import logging
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
     from podwire.agents.apiserver.sharing import Threads
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 
 class Caller(Protocol):

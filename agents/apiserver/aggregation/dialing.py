@@ -1,7 +1,7 @@
 """Connections from the API server to Services of the cluster.
 
 The API server has no address in the emulated network, so the kubelet of an endpoint's node connects
-to it (agents/kubelet/tunnel.py), and carries what the two say to each other.
+to it (agents/kubelet/api/tunnel.py), and carries what the two say to each other.
 """
 
 from __future__ import annotations
@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlsplit
 
 from podwire.agents.apiserver.httpproxy import service_endpoint
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
-from podwire.emulator.apimachinery.objects import dig
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.runtime.asyncio_network import start_tls
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.aio.asyncio_network import start_tls
 
 if TYPE_CHECKING:
     import ssl as ssl_module
     from collections.abc import Callable
 
     from podwire.agents.apiserver.nodeproxy import NodeProxy
-    from podwire.emulator.runtime.relay import Stream
+    from podwire.emulator.net.aio.relay import Stream
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 

@@ -17,20 +17,20 @@ from podwire.agents.apiserver.aggregation.core.identity import passed_on, user_h
 from podwire.agents.apiserver.aggregation.dialing import ServiceNetwork, host_of
 from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.streaming import refuse_foreign_page
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.relay import join
-from podwire.emulator.runtime.stack_http import StackConnector
-from podwire.emulator.runtime.taken_over import taken_over
-from podwire.emulator.runtime.webhook_tls import trusting, why_not_trusted
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.aio.relay import join
+from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.net.aio.taken_over import taken_over
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.apiserver.config import FrontProxy
     from podwire.agents.apiserver.nodeproxy import NodeProxy
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # As whom the API server asks for itself.
 AGGREGATOR: Final = UserInfo("system:kube-aggregator", ("system:masters",))

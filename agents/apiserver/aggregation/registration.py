@@ -12,17 +12,17 @@ from podwire.agents.apiserver.aggregation.core.groups import (
     served_here,
 )
 from podwire.agents.apiserver.cache import object_key
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import KIND as APISERVICE
-from podwire.emulator.apimachinery.lifecycle import DeleteOptions, prepare_create
-from podwire.emulator.apimachinery.objects import dig, dump_json, name_of
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import KIND as APISERVICE
+from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, prepare_create
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json, name_of
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.agents.apiserver.cache import Entry
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.resources import Registry
+    from podwire.emulator.kube.apimachinery.resources import Registry
 
 
 # Etcd takes so many in one transaction (--max-txn-ops).

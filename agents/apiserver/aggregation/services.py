@@ -19,18 +19,18 @@ from podwire.agents.apiserver.aggregation.extension import (
 )
 from podwire.agents.apiserver.aggregation.registration import needs_registration, register
 from podwire.agents.apiserver.config import GZIP
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import (
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import (
     HTTPS_PORT,
     condition,
     local,
 )
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import KIND as APISERVICE
-from podwire.emulator.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
-from podwire.emulator.apimachinery.kinds.core.service import KIND as SERVICE
-from podwire.emulator.apimachinery.objects import dig, dump_json
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.apimachinery.times import rfc3339
-from podwire.emulator.kubeclient.controller import Controller
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import KIND as APISERVICE
+from podwire.emulator.kube.apimachinery.kinds.core.endpoints import KIND as ENDPOINTS
+from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.times import rfc3339
+from podwire.emulator.kube.client.controller import Controller
 
 if TYPE_CHECKING:
     import logging
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import FrontProxy, UserInfo
     from podwire.agents.apiserver.nodeproxy import NodeProxy
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Registry, ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # How often a server that answers is asked again (the resync of upstream's controller).
 RECHECK_S: Final = 30.0

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from aiohttp import web
 
 from podwire.agents.apiserver.streaming import SAME_SITE_COOKIE
-from podwire.emulator.apimachinery.status import no_such_path
+from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

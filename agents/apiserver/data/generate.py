@@ -8,7 +8,7 @@ kubernetes-validate 1.36.0; the second has what the first lacks.  ``SRC/k8s.io``
 without ``--go`` the messages of earlier runs stay.
 Output, all gzip without a timestamp so that a rebuild is byte-identical:
 
-- ``shapes.json.gz``     the types' fields and merge keys (emulator/apimachinery/shapes.py)
+- ``shapes.json.gz``     the types' fields and merge keys (emulator/kube/apimachinery/shapes.py)
 - ``openapi_v3/*.gz``    one OpenAPI v3 document per group and version
 - ``openapi_v2.pb.gz``   one OpenAPI v2 document in gnostic's protobuf, for kubectl up to 1.28
 - ``protobuf.json.gz``   message tables for request bodies (agents/apiserver/protobuf.py)
@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Any
 
 from podwire.agents.apiserver.data import gnostic, messages
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.release import VERSION
-from podwire.emulator.apimachinery.resources import Registry, ResourceType
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.release import VERSION
+from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 HERE = Path(__file__).parent
 EXTRA_KINDS = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from podwire.emulator.apimachinery.release import VERSION
+from podwire.emulator.kube.apimachinery.release import VERSION
 
 
 def varint(value: int) -> bytes:

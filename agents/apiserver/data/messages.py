@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.apimachinery.resources import Registry
+    from podwire.emulator.kube.apimachinery.resources import Registry
 
 _MESSAGE = re.compile(r"^message (\w+) \{(.*?)^\}", re.M | re.S)
 _FIELD = re.compile(

@@ -17,21 +17,21 @@ from podwire.agents.apiserver.rbac.core.defaults import (
     mended,
     roles_of_kube_system,
 )
-from podwire.emulator.apimachinery.kinds.rbac.clusterrole import KIND as CLUSTER_ROLE
-from podwire.emulator.apimachinery.kinds.rbac.clusterrolebinding import (
+from podwire.emulator.kube.apimachinery.kinds.rbac.clusterrole import KIND as CLUSTER_ROLE
+from podwire.emulator.kube.apimachinery.kinds.rbac.clusterrolebinding import (
     KIND as CLUSTER_ROLE_BINDING,
 )
-from podwire.emulator.apimachinery.kinds.rbac.role import KIND as ROLE
-from podwire.emulator.apimachinery.kinds.rbac.rolebinding import KIND as ROLE_BINDING
-from podwire.emulator.apimachinery.objects import name_of
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.kinds.rbac.role import KIND as ROLE
+from podwire.emulator.kube.apimachinery.kinds.rbac.rolebinding import KIND as ROLE_BINDING
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.apiserver.objects import Objects
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
 async def create_defaults(

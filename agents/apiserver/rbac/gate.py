@@ -19,8 +19,8 @@ from podwire.agents.apiserver.rbac.core.nodes import (
 from podwire.agents.apiserver.rbac.core.policy import GROUP, Decision, Policy
 from podwire.agents.apiserver.rbac.core.writes import check_write
 from podwire.agents.apiserver.rbac.following import follow
-from podwire.emulator.apimachinery.objects import name_of
-from podwire.emulator.apimachinery.status import forbidden
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.status import forbidden
 
 if TYPE_CHECKING:
     import random
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.cache import Cache
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import Lookup, ResourceType, Strategy
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import Lookup, ResourceType, Strategy
 
 
 class Gate:

@@ -14,7 +14,7 @@ from typing import Final
 
 from podwire.agents.bird.core.filters.language import ACCEPT_ALL, REJECT_ALL, Filter
 from podwire.agents.bird.core.net import Afi, Net
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 BGP_PORT: Final = 179
 # `merge paths on` without a limit: BIRD's KRT_DEFAULT_ECMP_LIMIT.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.errors import PeerError
+from podwire.emulator.base.errors import PeerError
 
 HEADER_ERROR: Final = 1
 OPEN_ERROR: Final = 2

@@ -12,12 +12,12 @@ import ipaddress
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 
 class Afi(enum.IntEnum):

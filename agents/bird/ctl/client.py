@@ -8,15 +8,15 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.ctl.core.completion import complete, help_text
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.context import END_OF_INPUT, INTERRUPT, Command
-from podwire.emulator.shell.input import input_lines
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT, Command
+from podwire.emulator.userland.shell.input import input_lines
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
 # Where the socket is in the calico-node container.
 SOCKETS: Final = ("/var/run/calico/bird.ctl", "/run/calico/bird.ctl")

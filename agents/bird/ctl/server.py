@@ -16,8 +16,8 @@ from podwire.agents.bird.core.events import ProtocolLogged, Traced
 from podwire.agents.bird.core.monitoring.mrt import table_dump
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.reply import TOO_LONG, Dialect, final, frame
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.listener import BACKLOG, UnixListener
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener
 
 if TYPE_CHECKING:
     import logging
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.ctl.core.reply import Part
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.daemon import BirdDaemon
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 # A command's length: BIRD's CLI_RX_BUF_SIZE.
 MAX_COMMAND: Final = 4096

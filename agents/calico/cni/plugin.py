@@ -40,10 +40,10 @@ from podwire.agents.calico.resources.errors import (
 from podwire.agents.calico.resources.kinds import endpoint_name, name_of, resource_key, spec_of
 from podwire.agents.calico.resources.net import Cidr, Ip
 from podwire.agents.calico.store.datastore import Query
-from podwire.emulator.addr import format_mac
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.meta import pod_address_of
-from podwire.emulator.runtime.replace_file import replace_file
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.kube.client.meta import pod_address_of
+from podwire.emulator.net.addr import format_mac
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -54,8 +54,8 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ipam.ipam import Ipam
     from podwire.agents.calico.store.client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.stack.kernel import Kernel
 
 NOT_INITIALIZED: Final = "cni plugin not initialized"
 NOT_READY: Final = "Calico is currently not ready to process requests"

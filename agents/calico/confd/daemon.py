@@ -31,10 +31,10 @@ from podwire.agents.calico.resources.kinds import resource_prefix
 from podwire.agents.calico.store.datastore import Query
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import MAX_PAUSE_S, Pace
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.kubeclient.informer import Informer, SharedInformers
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, SECRETS, SERVICES
-from podwire.emulator.runtime.replace_file import replace_file
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.kube.client.informer import Informer, SharedInformers
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SECRETS, SERVICES
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
     from podwire.agents.calico.confd.core.state import BgpNode, State
     from podwire.agents.calico.ipam.core.model import Affinity
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.rest import RestClient
 
 CONFIG_DIR: Final = "etc/calico/confd/config"
 # calico-node's namespace, where the Secrets of BGP passwords are.

@@ -21,7 +21,7 @@ from podwire.agents.calico.resources.errors import (
 )
 from podwire.agents.calico.resources.kinds import KINDS, Kind, kind_named, name_of
 from podwire.agents.calico.resources.unenforced import unenforced
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
     import argparse

@@ -21,7 +21,7 @@ from podwire.agents.calico.resources.errors import (
 )
 from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.store.datastore import Delete, Query
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import argparse

@@ -13,7 +13,7 @@ from podwire.agents.calico.ctl.commands import OUTPUTS, Commands
 from podwire.agents.calico.ctl.core import node_status
 from podwire.agents.calico.ctl.ipam import IpamCommands
 from podwire.agents.calico.store.client import ResourceClient
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
     import random
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.ctl.commands import Console
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 VERSION: Final = "v3.28.0"
 

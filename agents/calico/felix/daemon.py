@@ -28,13 +28,13 @@ from podwire.agents.calico.felix.core.other_nodes import OtherNodes
 from podwire.agents.calico.felix.core.reading import BLOCKS, PREFIXES, StateReader
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.calico.store.pace import Pace
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
 # How soon to try again if a device does not exist yet; it may appear at any moment.
 RETRY_S: Final = 0.25

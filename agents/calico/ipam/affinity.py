@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.resources.net import Cidr
     from podwire.agents.calico.store.datastore import Datastore, Write
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 # Update conflicts after which a request gives up (libcalico-go's datastoreRetries).
 RETRIES: Final = 100

@@ -56,7 +56,7 @@ from podwire.agents.calico.ipam.core.view import (
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.store.datastore import MAX_TXN_OPS, Check, KVPair, Query, Unchanged
-from podwire.emulator.apimachinery.times import parse_rfc3339
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -64,7 +64,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ipam.affinity import Affinities
     from podwire.agents.calico.resources.net import Cidr, Ip
     from podwire.agents.calico.store.datastore import Datastore, Write
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 # A host first reads this many blocks, in its own order, when it needs a new one; only if none of
 # them is free does it read all blocks.

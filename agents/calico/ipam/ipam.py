@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ipam.core.view import Assignments
     from podwire.agents.calico.ipam.release import ReleaseOutcome
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,15 +11,15 @@ from podwire.agents.calico.kubecontrollers.node import InformerView, NodeControl
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
-from podwire.emulator.kubeclient.informer import SharedInformers
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.runtime.notices import API_SERVER, ETCD
+from podwire.emulator.base.notices import API_SERVER, ETCD
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.rest import RestClient
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.config import KubeConfig
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
 
 # Concurrent requests; they are needed for the first lists.
 MAX_REQUESTS: Final = 4

@@ -20,12 +20,12 @@ from podwire.agents.calico.kubecontrollers.core.ipam_garbage import (
 from podwire.agents.calico.kubecontrollers.core.mirroring import kubernetes_node
 from podwire.agents.calico.resources.errors import DatastoreError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import name_of
-from podwire.emulator.apimachinery.times import parse_rfc3339
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.meta import name_of as object_name
-from podwire.emulator.kubeclient.meta import namespace_of
-from podwire.emulator.kubeclient.resource import NODES, PODS
-from podwire.emulator.runtime.notices import level_of
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import name_of as object_name
+from podwire.emulator.kube.client.meta import namespace_of
+from podwire.emulator.kube.client.resource import NODES, PODS
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.ipam.ipam import Ipam
     from podwire.agents.calico.store.client import ResourceClient
-    from podwire.emulator.kubeclient.informer import SharedInformers
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.kube.client.informer import SharedInformers
+    from podwire.emulator.kube.client.rest import RestClient
 
 # Wait this long after a deletion, to handle several together.
 GATHER_S: Final = 1.0

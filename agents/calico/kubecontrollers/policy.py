@@ -22,15 +22,15 @@ from podwire.agents.calico.resources.errors import (
 )
 from podwire.agents.calico.resources.kinds import labels_of, name_of, namespace_of
 from podwire.agents.calico.store.mirror import Mirror
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.client.resource import (
     NAMESPACES,
     NETWORKPOLICIES,
     NODES,
     PODS,
     SERVICEACCOUNTS,
 )
-from podwire.emulator.runtime.notices import level_of
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.kubeclient.informer import SharedInformers
+    from podwire.emulator.kube.client.informer import SharedInformers
 
 # Wait this long after a change, to handle several together.
 GATHER_S: Final = 0.01

@@ -24,7 +24,7 @@ from podwire.agents.calico.resources.kinds import (
     spec_of,
 )
 from podwire.agents.calico.resources.net import Cidr
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import random

@@ -21,7 +21,7 @@ from podwire.agents.calico.resources.errors import (
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.store.mirror import Mirror
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:

@@ -19,9 +19,9 @@ from podwire.agents.bird.netlink import NamespacePort
 from podwire.agents.bird.session_notices import SessionNotices
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.parts.readiness import until_established
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.listener import listen_tcp
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     import socket
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
 
 _LOOPBACK: Final = 127
 # How long a connection from an unknown neighbour is kept until the configuration contains it: a few

@@ -10,9 +10,9 @@ import asyncio
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.output_file import write_output_file
-from podwire.emulator.runtime.textfile import read_text_file
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.output_file import write_output_file
+from podwire.emulator.base.files.textfile import read_text_file
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network import Cluster
@@ -46,7 +46,7 @@ async def run(args: argparse.Namespace, cluster: Cluster) -> int:
     from podwire.agents.calico.ctl.commands import Console
     from podwire.agents.calico.ctl.main import Environment, run_calicoctl
     from podwire.agents.calico.store.datastore import EtcdDatastore
-    from podwire.emulator.runtime.clock import real_clock
+    from podwire.emulator.base.clock import real_clock
     from podwire.etcd.client import EtcdClient, EtcdError
 
     argv = args.argv[1:] if args.argv[:1] == ["--"] else args.argv

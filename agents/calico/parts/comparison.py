@@ -13,14 +13,14 @@ from podwire.agents.calico.resources.errors import AlreadyExistsError
 from podwire.agents.calico.resources.kinds import new_resource
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
-from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Sequence
 
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 REFLECTORS: Final = 2
 # The address of a deleted pod is free moments later.

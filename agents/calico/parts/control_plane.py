@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.pod_network import ControlPlane, DaemonEnv
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 CONTROLLERS: Final = "calico-kube-controllers"
 

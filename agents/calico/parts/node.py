@@ -37,12 +37,12 @@ from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.agents.kubelet.core.node import node_labels
 from podwire.agents.pod_network import NodeNetwork
-from podwire.emulator.addr import format_ip
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.resource import NAMESPACES, PODS
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.netstack.netfilter.iptables.restore import learn_rules
-from podwire.emulator.runtime.notices import API_SERVER, level_of
+from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import NAMESPACES, PODS
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:

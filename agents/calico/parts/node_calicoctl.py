@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.context import Command, os_error_text
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, os_error_text
 
 if TYPE_CHECKING:
     import random
     from pathlib import Path
 
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.runtime.clock import Clock
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.userland.shell.context import ShellContext
 
 # A manifest on standard input; the API server takes 3 MiB.
 MAX_INPUT_BYTES: Final = 3 * 1024 * 1024

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 
 
 class DatastoreError(PodwireError):

@@ -11,7 +11,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
-from podwire.emulator.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.objects import copy_json
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -9,8 +9,8 @@ import functools
 import ipaddress
 from typing import NamedTuple
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 BITS = {4: 32, 6: 128}
 

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     import random
 
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.runtime.clock import Clock
+    from podwire.emulator.base.clock import Clock
 
 # Between disabling a pool and releasing its blocks, so that assignments under way can finish.
 POOL_DISABLE_WAIT_S: Final = 0.5

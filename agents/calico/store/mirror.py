@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.store.datastore import Query
-from podwire.emulator.runtime.notices import level_of
+from podwire.emulator.base.notices import level_of
 from podwire.etcd.client import CompactedError, EtcdError
 
 if TYPE_CHECKING:

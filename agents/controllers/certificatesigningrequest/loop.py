@@ -9,9 +9,9 @@ from podwire.agents.controllers.certificatesigningrequest import core
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Delete, Patch, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.meta import name_of, resource_version, uid_of
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.meta import name_of, resource_version, uid_of
+from podwire.emulator.kube.client.resource import (
     CERTIFICATESIGNINGREQUESTS,
     SUBJECTACCESSREVIEWS,
 )

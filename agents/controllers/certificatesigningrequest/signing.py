@@ -19,8 +19,8 @@ from podwire.agents.controllers.certificatesigningrequest.core import (
     Requested,
     valid_s,
 )
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.certificates import BACKDATE, read_certificate, read_key
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.tls.certificates import BACKDATE, read_certificate, read_key
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.controllers.clusterdns.core import ACCOUNT, NAMESPACE, plan_dns
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.resource import NODES, SERVICEACCOUNTS
+from podwire.emulator.kube.client.resource import NODES, SERVICEACCOUNTS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan
-from podwire.emulator.apimachinery.labels import from_label_selector
-from podwire.emulator.apimachinery.objects import items
-from podwire.emulator.kubeclient.meta import labels_of, name_of
-from podwire.emulator.kubeclient.resource import CLUSTERROLES
+from podwire.emulator.kube.apimachinery.labels import from_label_selector
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.client.meta import labels_of, name_of
+from podwire.emulator.kube.client.resource import CLUSTERROLES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

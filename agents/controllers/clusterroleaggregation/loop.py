@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.clusterroleaggregation.core import plan_rules
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.meta import name_of
-from podwire.emulator.kubeclient.resource import CLUSTERROLES
+from podwire.emulator.kube.client.meta import name_of
+from podwire.emulator.kube.client.resource import CLUSTERROLES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

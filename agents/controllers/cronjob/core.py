@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Action, Delete, Emit
 from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.apimachinery.cron import ScheduleError, parse_schedule, time_zone
-from podwire.emulator.apimachinery.gotext import quote
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
+from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.kube.client.meta import (
     format_time,
     is_deleting,
     name_of,
@@ -24,12 +24,12 @@ from podwire.emulator.kubeclient.meta import (
     parse_time,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import CRONJOBS, JOBS
+from podwire.emulator.kube.client.resource import CRONJOBS, JOBS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.emulator.apimachinery.cron import Schedule
+    from podwire.emulator.kube.apimachinery.cron import Schedule
 
     Object = dict[str, Any]
 

@@ -19,8 +19,8 @@ from podwire.agents.controllers.shared.core.claims import (
 )
 from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import (
     controller_of,
     key_of,
     name_of,
@@ -28,7 +28,7 @@ from podwire.emulator.kubeclient.meta import (
     object_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import CRONJOBS, JOBS
+from podwire.emulator.kube.client.resource import CRONJOBS, JOBS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -17,14 +17,14 @@ from podwire.agents.controllers.shared.core.pods import (
 )
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import pod_from_template, template_hash
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     labels_of,
     name_of,
     parse_time,
 )
-from podwire.emulator.kubeclient.placement import (
+from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
     MEMORY_PRESSURE,
     NETWORK_UNAVAILABLE,
@@ -35,7 +35,7 @@ from podwire.emulator.kubeclient.placement import (
     matches_node_affinity,
     untolerated_taint,
 )
-from podwire.emulator.kubeclient.resource import DAEMONSETS
+from podwire.emulator.kube.client.resource import DAEMONSETS
 
 if TYPE_CHECKING:
     import random

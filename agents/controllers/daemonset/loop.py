@@ -22,7 +22,7 @@ from podwire.agents.controllers.shared.core.claims import (
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     key_of,
     labels_of,
@@ -30,7 +30,7 @@ from podwire.emulator.kubeclient.meta import (
     namespace_of,
     object_reference,
 )
-from podwire.emulator.kubeclient.resource import CONTROLLERREVISIONS, DAEMONSETS, NODES, PODS
+from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS, DAEMONSETS, NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

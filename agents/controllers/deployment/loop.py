@@ -20,9 +20,9 @@ from podwire.agents.controllers.shared.core.claims import (
 from podwire.agents.controllers.shared.core.template import normal
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import controller_of, key_of, name_of, namespace_of, uid_of
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, PODS, REPLICASETS
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import controller_of, key_of, name_of, namespace_of, uid_of
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS, REPLICASETS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.numbers import scaled_value
 from podwire.agents.controllers.shared.core.pods import is_ready
-from podwire.emulator.apimachinery.disruptions import DELETION_TIMEOUT_S, note_allowed
-from podwire.emulator.kubeclient.meta import controller_of, is_deleting, name_of, parse_time
+from podwire.emulator.kube.apimachinery.disruptions import DELETION_TIMEOUT_S, note_allowed
+from podwire.emulator.kube.client.meta import controller_of, is_deleting, name_of, parse_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -17,9 +17,9 @@ from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
-from podwire.emulator.apimachinery.disruptions import covers
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.apimachinery.disruptions import covers
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import (
     controller_of,
     is_deleting,
     key_of,
@@ -27,7 +27,7 @@ from podwire.emulator.kubeclient.meta import (
     namespace_of,
     object_reference,
 )
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.resource import (
     DEPLOYMENTS,
     PODDISRUPTIONBUDGETS,
     PODS,

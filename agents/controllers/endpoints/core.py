@@ -18,8 +18,8 @@ from podwire.agents.controllers.shared.core.backends import (
     is_headless,
     wants_endpoints,
 )
-from podwire.emulator.kubeclient.meta import annotations_of, labels_of, name_of, namespace_of
-from podwire.emulator.kubeclient.resource import ENDPOINTS
+from podwire.emulator.kube.client.meta import annotations_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.client.resource import ENDPOINTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -8,8 +8,8 @@ from podwire.agents.controllers.endpoints.core import plan_endpoints
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
-from podwire.emulator.kubeclient.meta import annotations_of, key_of
-from podwire.emulator.kubeclient.resource import ENDPOINTS, PODS, SERVICES
+from podwire.emulator.kube.client.meta import annotations_of, key_of
+from podwire.emulator.kube.client.resource import ENDPOINTS, PODS, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

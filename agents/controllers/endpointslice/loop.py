@@ -35,9 +35,9 @@ from podwire.agents.controllers.shared.core.backends import (
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.meta import key_of, labels_of, name_of, namespace_of
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import key_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -18,8 +18,8 @@ from podwire.agents.controllers.shared.core.actions import (
     replacing,
 )
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
-from podwire.emulator.apimachinery.names import generate_name
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.apimachinery.names import generate_name
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     labels_of,
@@ -28,7 +28,7 @@ from podwire.emulator.kubeclient.meta import (
     owner_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import ENDPOINTS, ENDPOINTSLICES
+from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
 
 if TYPE_CHECKING:
     import random

@@ -8,8 +8,8 @@ from podwire.agents.controllers.endpointslicemirroring.core import MANAGER, plan
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.meta import labels_of, namespace_of
-from podwire.emulator.kubeclient.resource import ENDPOINTS, ENDPOINTSLICES, SERVICES
+from podwire.emulator.kube.client.meta import labels_of, namespace_of
+from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

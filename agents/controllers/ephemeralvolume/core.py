@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Emit, Plan
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     name_of,
     namespace_of,
@@ -16,8 +16,8 @@ from podwire.emulator.kubeclient.meta import (
     owner_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.podclaims import not_made_for, pod_claims
-from podwire.emulator.kubeclient.resource import PERSISTENTVOLUMECLAIMS, PODS
+from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
+from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

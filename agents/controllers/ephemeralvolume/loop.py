@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.ephemeralvolume.core import plan_claims
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.meta import key_of, name_of, namespace_of
-from podwire.emulator.kubeclient.podclaims import pod_claims
-from podwire.emulator.kubeclient.resource import PERSISTENTVOLUMECLAIMS, PODS
+from podwire.emulator.kube.client.meta import key_of, name_of, namespace_of
+from podwire.emulator.kube.client.podclaims import pod_claims
+from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -10,12 +10,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Delete, Patch, Plan
-from podwire.emulator.kubeclient.meta import is_deleting, name_of, namespace_of, uid_of
+from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

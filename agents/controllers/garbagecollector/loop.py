@@ -13,14 +13,14 @@ from podwire.agents.controllers.garbagecollector.core import (
     unknown_owners,
 )
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import uid_of
-from podwire.emulator.kubeclient.resource import EVENTS
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import uid_of
+from podwire.emulator.kube.client.resource import EVENTS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.garbagecollector.core import Owner
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

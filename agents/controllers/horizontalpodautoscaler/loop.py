@@ -10,22 +10,22 @@ from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
-from podwire.emulator.apimachinery.labels import SelectorError, parse
-from podwire.emulator.kubeclient.answers import json_object, status_error
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
+from podwire.emulator.kube.client.answers import json_object, status_error
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     key_of,
     labels_of,
     namespace_of,
     object_reference,
 )
-from podwire.emulator.kubeclient.resource import HORIZONTALPODAUTOSCALERS, PODMETRICS, PODS
+from podwire.emulator.kube.client.resource import HORIZONTALPODAUTOSCALERS, PODMETRICS, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.apimachinery.labels import Selector
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.apimachinery.labels import Selector
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Create, Plan
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.resource import (
     CLUSTERROLEBINDINGS,
     CLUSTERROLES,
     DEPLOYMENTS,

@@ -15,8 +15,8 @@ from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import (
     controller_of,
     key_of,
     name_of,
@@ -24,7 +24,7 @@ from podwire.emulator.kubeclient.meta import (
     object_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import JOBS, PODS
+from podwire.emulator.kube.client.resource import JOBS, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

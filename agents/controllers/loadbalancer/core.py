@@ -9,10 +9,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.meta import is_deleting, name_of, namespace_of, object_reference
-from podwire.emulator.kubeclient.resource import SERVICES
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, object_reference
+from podwire.emulator.kube.client.resource import SERVICES
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

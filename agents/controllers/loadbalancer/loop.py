@@ -8,9 +8,9 @@ from podwire.agents.controllers.loadbalancer.core import FAILED, addresses_of, p
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.addr import Prefix
-from podwire.emulator.kubeclient.meta import key_of
-from podwire.emulator.kubeclient.resource import NODES, SERVICES
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.resource import NODES, SERVICES
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

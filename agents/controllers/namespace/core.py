@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.meta import is_deleting
+from podwire.emulator.kube.client.meta import is_deleting
 
 if TYPE_CHECKING:
     Object = dict[str, Any]

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.namespace.core import released, waits_to_be_emptied
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kubeclient.meta import is_deleting, name_of, namespace_of, uid_of
-from podwire.emulator.kubeclient.resource import NAMESPACES, PODS
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, uid_of
+from podwire.emulator.kube.client.resource import NAMESPACES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch
 from podwire.agents.controllers.shared.core.pods import condition_of, is_finished
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     format_time,
     name_of,
     namespace_of,
     object_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.placement import (
+from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
     MEMORY_PRESSURE,
     NETWORK_UNAVAILABLE,
@@ -25,7 +25,7 @@ from podwire.emulator.kubeclient.placement import (
     UNREACHABLE,
     UNSCHEDULABLE,
 )
-from podwire.emulator.kubeclient.resource import NODES, PODS
+from podwire.emulator.kube.client.resource import NODES, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

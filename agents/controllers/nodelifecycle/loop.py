@@ -22,8 +22,8 @@ from podwire.agents.controllers.nodelifecycle.core import (
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, condition_of
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
-from podwire.emulator.kubeclient.meta import name_of
-from podwire.emulator.kubeclient.resource import LEASES, NODES, PODS
+from podwire.emulator.kube.client.meta import name_of
+from podwire.emulator.kube.client.resource import LEASES, NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

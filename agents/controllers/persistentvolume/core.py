@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Delete, Emit, Patch, Plan
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     labels_of,
@@ -19,13 +19,13 @@ from podwire.emulator.kubeclient.meta import (
     parse_time,
     uid_of,
 )
-from podwire.emulator.kubeclient.placement import SELECTED_NODE, volume_fits_node
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.placement import SELECTED_NODE, volume_fits_node
+from podwire.emulator.kube.client.resource import (
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     STORAGECLASSES,
 )
-from podwire.emulator.kubeclient.volume_matching import (
+from podwire.emulator.kube.client.volume_matching import (
     NO_PROVISIONER,
     capacity_of,
     claim_ref,

@@ -20,8 +20,8 @@ from podwire.agents.controllers.persistentvolume.removed_node import (
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.meta import join_key, key_of, name_of
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.meta import join_key, key_of, name_of
+from podwire.emulator.kube.client.resource import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,

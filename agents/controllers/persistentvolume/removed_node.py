@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch, Plan
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     name_of,
@@ -17,7 +17,7 @@ from podwire.emulator.kubeclient.meta import (
     object_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
+from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 
 Object = dict[str, Any]
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Delete, Plan
 from podwire.agents.controllers.shared.core.pods import disruption_patch, is_finished
-from podwire.emulator.kubeclient.meta import name_of, namespace_of, parse_time, uid_of
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.kube.client.meta import name_of, namespace_of, parse_time, uid_of
+from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.podgc.core import remove_orphan, remove_surplus
 from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, is_finished
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import key_of, name_of
-from podwire.emulator.kubeclient.resource import NODES, PODS
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import key_of, name_of
+from podwire.emulator.kube.client.resource import NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -3,6 +3,6 @@
 from __future__ import annotations
 
 from podwire.agents.controllers.shared.replicas import replica_controller
-from podwire.emulator.kubeclient.resource import REPLICASETS
+from podwire.emulator.kube.client.resource import REPLICASETS
 
 CONTROLLER = replica_controller("replicaset", REPLICASETS)

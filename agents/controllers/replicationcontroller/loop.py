@@ -3,6 +3,6 @@
 from __future__ import annotations
 
 from podwire.agents.controllers.shared.replicas import replica_controller
-from podwire.emulator.kubeclient.resource import REPLICATIONCONTROLLERS
+from podwire.emulator.kube.client.resource import REPLICATIONCONTROLLERS
 
 CONTROLLER = replica_controller("replication", REPLICATIONCONTROLLERS)

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.controllers.resourcequota.core import plan_status
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.apimachinery.quota import counted_kinds
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import key_of, namespace_of
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.quota import counted_kinds
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import key_of, namespace_of
+from podwire.emulator.kube.client.resource import (
     EVENTS,
     PERSISTENTVOLUMECLAIMS,
     PODS,
@@ -21,8 +21,8 @@ from podwire.emulator.kubeclient.resource import (
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.kubeclient.informer import Informer
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.informer import Informer
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan
-from podwire.emulator.kubeclient.meta import is_deleting, name_of
-from podwire.emulator.kubeclient.resource import CONFIGMAPS
+from podwire.emulator.kube.client.meta import is_deleting, name_of
+from podwire.emulator.kube.client.resource import CONFIGMAPS
 
 if TYPE_CHECKING:
     Object = dict[str, Any]

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Emit
-from podwire.emulator.apimachinery.hostports import host_ports
-from podwire.emulator.kubeclient.meta import object_reference, uid_of
-from podwire.emulator.kubeclient.resource import PODS, SERVICES
+from podwire.emulator.kube.apimachinery.hostports import host_ports
+from podwire.emulator.kube.client.meta import object_reference, uid_of
+from podwire.emulator.kube.client.resource import PODS, SERVICES
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

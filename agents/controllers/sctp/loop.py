@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.sctp.core import REASON, warning
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.resource import NETWORKPOLICIES, PODS, SERVICES
+from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Create, Plan
-from podwire.emulator.kubeclient.meta import is_deleting, name_of
-from podwire.emulator.kubeclient.resource import SERVICEACCOUNTS
+from podwire.emulator.kube.client.meta import is_deleting, name_of
+from podwire.emulator.kube.client.resource import SERVICEACCOUNTS
 
 if TYPE_CHECKING:
     Object = dict[str, Any]

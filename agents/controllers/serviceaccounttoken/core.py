@@ -11,14 +11,14 @@ import base64
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     name_of,
     namespace_of,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import SECRETS, SERVICEACCOUNTS
+from podwire.emulator.kube.client.resource import SECRETS, SERVICEACCOUNTS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

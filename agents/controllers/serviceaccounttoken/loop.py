@@ -12,9 +12,9 @@ from podwire.agents.controllers.serviceaccounttoken.core import (
 )
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
-from podwire.emulator.apimachinery.names import generate_name
-from podwire.emulator.kubeclient.meta import annotations_of, name_of, namespace_of
-from podwire.emulator.kubeclient.resource import SECRETS, SERVICEACCOUNTS
+from podwire.emulator.kube.apimachinery.names import generate_name
+from podwire.emulator.kube.client.meta import annotations_of, name_of, namespace_of
+from podwire.emulator.kube.client.resource import SECRETS, SERVICEACCOUNTS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

@@ -6,10 +6,10 @@ import warnings
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
-from podwire.emulator.kubeclient.controller import Controller
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import key_of
-from podwire.emulator.kubeclient.resource import Resource
+from podwire.emulator.kube.client.controller import Controller
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.resource import Resource
 
 if TYPE_CHECKING:
     import logging
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from podwire.agents.controllers.shared.core.actions import Action, Plan
     from podwire.agents.controllers.shared.kinds import Kinds
     from podwire.agents.controllers.shared.record import ControllerRecord
-    from podwire.emulator.kubeclient.controller import Reconcile
-    from podwire.emulator.kubeclient.events import EventRecorder
-    from podwire.emulator.kubeclient.informer import Handler, Informer, SharedInformers
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.kubeclient.workqueue import WorkQueue
-    from podwire.emulator.runtime.clock import Clock
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.controller import Reconcile
+    from podwire.emulator.kube.client.events import EventRecorder
+    from podwire.emulator.kube.client.informer import Handler, Informer, SharedInformers
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.kube.client.workqueue import WorkQueue
 
     Object = dict[str, Any]
 

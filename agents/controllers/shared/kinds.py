@@ -8,17 +8,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.context import adds_to
-from podwire.emulator.kubeclient.controller import Controller
-from podwire.emulator.kubeclient.discovery import deletable, discover
-from podwire.emulator.kubeclient.resource import APISERVICES, DEFINITIONS
+from podwire.emulator.kube.client.controller import Controller
+from podwire.emulator.kube.client.discovery import deletable, discover
+from podwire.emulator.kube.client.resource import APISERVICES, DEFINITIONS
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Iterable
 
-    from podwire.emulator.kubeclient.informer import Informer, SharedInformers
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.informer import Informer, SharedInformers
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
 
     Object = dict[str, Any]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import replacing
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     key_of,
     name_of,
     namespace_of,
@@ -15,7 +15,7 @@ from podwire.emulator.kubeclient.meta import (
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

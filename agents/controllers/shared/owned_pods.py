@@ -16,8 +16,8 @@ from podwire.agents.controllers.shared.core.claims import (
     owner_key,
 )
 from podwire.agents.controllers.shared.core.expectations import Expectations
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     key_of,
     name_of,
@@ -25,15 +25,15 @@ from podwire.emulator.kubeclient.meta import (
     object_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.apimachinery.labels import Selector
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.workqueue import WorkQueue
+    from podwire.emulator.kube.apimachinery.labels import Selector
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.workqueue import WorkQueue
 
     Object = dict[str, Any]
 

@@ -13,14 +13,14 @@ from podwire.agents.controllers.shared.core.template import pod_from_template
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import controller_of, is_deleting, name_of, namespace_of
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import controller_of, is_deleting, name_of, namespace_of
+from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.apimachinery.labels import Selector
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.apimachinery.labels import Selector
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.backends import SeenPods, is_headless, wants_zone_shares
 from podwire.agents.controllers.shared.core.pods import is_ready
-from podwire.emulator.kubeclient.meta import key_of, labels_of, name_of, namespace_of
-from podwire.emulator.kubeclient.resource import PODS, SERVICES
+from podwire.emulator.kube.client.meta import key_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.client.resource import PODS, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from podwire.agents.controllers.shared.context import ControllerContext
-    from podwire.emulator.kubeclient.workqueue import WorkQueue
+    from podwire.emulator.kube.client.workqueue import WorkQueue
 
     Object = dict[str, Any]
 

@@ -27,8 +27,8 @@ from podwire.agents.controllers.statefulset.core import (
     update_hash,
     wanted_ordinals,
 )
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     labels_of,
     name_of,
@@ -37,7 +37,7 @@ from podwire.emulator.kubeclient.meta import (
     owner_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.resource import (
     CONTROLLERREVISIONS,
     PERSISTENTVOLUMECLAIMS,
     PODS,

@@ -12,8 +12,8 @@ from podwire.agents.controllers.tainteviction.core import (
     no_execute_taints,
     plan_eviction,
 )
-from podwire.emulator.kubeclient.meta import is_deleting, key_of, name_of, uid_of
-from podwire.emulator.kubeclient.resource import NODES, PODS
+from podwire.emulator.kube.client.meta import is_deleting, key_of, name_of, uid_of
+from podwire.emulator.kube.client.resource import NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

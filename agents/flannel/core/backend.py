@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.flannel.core.config import SUPPORTED_BACKENDS, VXLAN_OVERHEAD, BackendConfig
 from podwire.agents.flannel.core.lease import parse_vxlan_data
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.errors import UsageError, WireError
+from podwire.emulator.base.errors import UsageError, WireError
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -10,8 +10,8 @@ import json
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from podwire.emulator.addr import Prefix, format_ip, mask_of, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, mask_of, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -12,8 +12,8 @@ import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
-from podwire.emulator.errors import UsageError, WireError
+from podwire.emulator.base.errors import UsageError, WireError
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
 
 if TYPE_CHECKING:
     from podwire.agents.flannel.core.config import Profile

@@ -18,8 +18,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.errors import ExhaustedError
+from podwire.emulator.base.errors import ExhaustedError
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     import random

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.flannel.core.config import Profile
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
     # (table, chain) to its rules as iptables-save prints them, without ``-A CHAIN``.
     ChainReader = Callable[[str, str], Sequence[str]]

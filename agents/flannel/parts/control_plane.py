@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.flannel.core.lease import format_key, parse_key, parse_value
 from podwire.agents.pod_network import ControlPlaneNetwork
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import WireError
-from podwire.emulator.runtime.notices import ETCD, level_of
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.base.notices import ETCD, level_of
+from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.etcd.client import Delete, EtcdClient, EtcdError, Put, mod_revision, version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.pod_network import ControlPlane, DaemonEnv
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 PREFIX: Final = "/coreos.com/network"
 CONFIG_KEY: Final = f"{PREFIX}/config".encode()

@@ -12,15 +12,15 @@ from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.agents.pod_network import NodeNetwork
-from podwire.emulator.addr import format_ip
-from podwire.emulator.netstack.netfilter.iptables.restore import learn_rules
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 SUBNET_FILE: Final = "run/flannel/subnet.env"
 # The options of CoreOS' flanneld unit.

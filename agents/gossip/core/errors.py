@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 
 
 class GossipMessageError(WireError):

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.packets import NONCE_SIZE, OVERHEAD, PADDED, UNPADDED
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.gossip.core.streams import MemberRecord
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 
 class PodRoute(NamedTuple):

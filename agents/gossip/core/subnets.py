@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NodeTags
-from podwire.emulator.addr import Prefix
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     import random

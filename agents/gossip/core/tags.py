@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.msgpack_fields import pack, unpack
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

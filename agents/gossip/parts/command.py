@@ -11,15 +11,15 @@ from podwire.agents.gossip.core.serf.queries import PING
 from podwire.agents.gossip.core.serf.rpc import PORT
 from podwire.agents.gossip.parts.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.rpc_client import RpcClient, SerfCommandError, SerfRpcError
-from podwire.emulator.addr import format_ip
-from podwire.emulator.apimachinery.times import parse_duration_s
-from podwire.emulator.shell.context import Command
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.userland.shell.context import Command
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Sequence
 
     from podwire.agents.gossip.parts.go_flags import Flags
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
     Run = Callable[[ShellContext, RpcClient, Flags], Awaitable[int]]
 

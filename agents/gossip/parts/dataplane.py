@@ -6,14 +6,14 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.streams import REMEMBERED
-from podwire.emulator.netstack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.gossip.core.routing import PodRoute
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.stack.netns import NetNs
 
 TUNNEL: Final = "tunl0"
 # Of the node's network, the outer header takes so much.

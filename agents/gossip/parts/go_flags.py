@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -8,8 +8,8 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.gossip.core.keyring import KeyRing
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.kept_file import KeptFile
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.kept_file import KeptFile
 
 if TYPE_CHECKING:
     import logging

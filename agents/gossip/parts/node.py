@@ -40,9 +40,9 @@ from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
 from podwire.agents.node.boot import mac_of
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
-from podwire.emulator.addr import format_ip, format_mac, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.notes import Notes
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.notes import Notes
+from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -52,8 +52,8 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.runtime.role import RoleEnv
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.addr import Prefix
 
 # What members on the host reach.
 HOST_PORTS: Final[tuple[tuple[str, int], ...]] = (("tcp", PORT), ("udp", PORT))

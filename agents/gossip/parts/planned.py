@@ -8,13 +8,13 @@ from podwire.agents.gossip.core.membership import PORT
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.subnets import SubnetPlan
 from podwire.agents.gossip.core.tags import NodeTags
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 
 def planned_members(

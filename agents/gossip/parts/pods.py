@@ -8,17 +8,17 @@ from podwire.agents.calico.cni.core import wiring
 from podwire.agents.calico.cni.core.conf import host_interface
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
-from podwire.emulator.addr import format_ip
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.meta import pod_address_of
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.meta import pod_address_of
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
     from pathlib import Path
 
     from podwire.agents.kubelet.core.spec import PodSpec
-    from podwire.emulator.addr import Prefix
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.stack.kernel import Kernel
 
 IFNAME: Final = "eth0"
 ADDRESSES: Final = "var/lib/cni/networks"

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.serf.member import SerfMember
     from podwire.agents.gossip.core.streams import MemberRecord
-    from podwire.emulator.runtime.role import RoleEnv
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 
 class SerfTools:

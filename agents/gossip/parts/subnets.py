@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.gossip.core.subnets import KEEP_EMPTY_S, Known, SubnetPlan
-from podwire.emulator.addr import Prefix
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.kept_file import KeptFile
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.kept_file import KeptFile
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     import logging

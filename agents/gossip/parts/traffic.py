@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.netstack.netfilter.conntrack.connection import Tuple
-from podwire.emulator.netstack.packet import IPIP
+from podwire.emulator.net.stack.netfilter.conntrack.connection import Tuple
+from podwire.emulator.net.stack.packet import IPIP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from podwire.emulator.netstack.netfilter.conntrack.table import ConntrackTable
+    from podwire.emulator.net.stack.netfilter.conntrack.table import ConntrackTable
 
 # How often to look while packets are sent, and for how long after the last one: programs that talk
 # to each other often pause for a second.  How long a node may be silent.

@@ -27,17 +27,17 @@ from podwire.agents.kubelet.core.volumes import (
     token_audiences,
     volume_sources,
 )
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     SECRETS,
     SERVICEACCOUNTS,
 )
-from podwire.emulator.shell.files import MemoryFiles, normalize
-from podwire.emulator.shell.host_files import HostFiles, HostPathError, make_host_path
-from podwire.emulator.shell.kept_files import KeptFiles
+from podwire.emulator.userland.shell.files import MemoryFiles, normalize
+from podwire.emulator.userland.shell.host_files import HostFiles, HostPathError, make_host_path
+from podwire.emulator.userland.shell.kept_files import KeptFiles
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
@@ -46,10 +46,10 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.core.volumes import VolumeFiles
-    from podwire.emulator.kubeclient.rest import RestClient
-    from podwire.emulator.kubeclient.store import Lister
-    from podwire.emulator.runtime.clock import Clock
-    from podwire.emulator.workloads.image import Image
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.kube.client.store import Lister
+    from podwire.emulator.userland.workloads.image import Image
 
     Object = dict[str, Any]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kubeclient.meta import format_micro_time, format_time
+from podwire.emulator.kube.client.meta import format_micro_time, format_time
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

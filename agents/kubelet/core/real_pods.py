@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubelet.core.environment import ContainerConfigError
 from podwire.agents.kubelet.core.texts import start_failed
-from podwire.emulator.apimachinery.quantity import parse
-from podwire.emulator.linux.core.capabilities import ALL, capabilities
+from podwire.emulator.host.linux.core.capabilities import ALL, capabilities
+from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord, State, Termination
 from podwire.agents.kubelet.core.texts import DEADLINE_EXCEEDED
-from podwire.emulator.kubeclient.meta import parse_time
+from podwire.emulator.kube.client.meta import parse_time
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

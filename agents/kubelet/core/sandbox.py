@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from podwire.emulator.addr import format_ip
-from podwire.emulator.runtime.stack import StackNetwork
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.aio.stack import StackNetwork
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import PodSpec
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
 
 
 class PodAttachment(Protocol):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core.record import State
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -10,8 +10,8 @@ from podwire.agents.kubelet.core.environment import (
     field_value,
     resource_value,
 )
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.podclaims import not_made_for, pod_claims
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.environment import Lookup
     from podwire.agents.kubelet.core.spec import PodSpec
-    from podwire.emulator.kubeclient.podclaims import PodClaim
+    from podwire.emulator.kube.client.podclaims import PodClaim
 
     Object = Mapping[str, Any]
     # audience → a service account token of the pod.

@@ -11,17 +11,17 @@ from podwire.agents.kubelet.docker.core import listing
 from podwire.agents.kubelet.docker.core.inspection import document
 from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions, read_log
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.commands.system.kill import signal_name
-from podwire.emulator.shell.context import whole_number
-from podwire.emulator.shell.gotemplate import render
-from podwire.emulator.workloads.image import familiar_repository, names_image
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.system.kill import signal_name
+from podwire.emulator.userland.shell.context import whole_number
+from podwire.emulator.userland.shell.gotemplate import render
+from podwire.emulator.userland.workloads.image import familiar_repository, names_image
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from podwire.agents.kubelet.docker.runtime import Found, Runtime
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
     Options = dict[str, list[str]]
     Verb = Callable[[Runtime, ShellContext, Options, list[str]], Awaitable[int]]

@@ -13,18 +13,18 @@ from podwire.agents.kubelet.docker.client import execute, print_log, stop
 from podwire.agents.kubelet.docker.core.listing import duration, size_text
 from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.meta import format_time
-from podwire.emulator.shell.commands.kubectl.core.tabwriter import Columns
-from podwire.emulator.shell.context import whole_number
-from podwire.emulator.shell.gotemplate import render
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.meta import format_time
+from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
+from podwire.emulator.userland.shell.context import whole_number
+from podwire.emulator.userland.shell.gotemplate import render
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from podwire.agents.kubelet.docker.core.record import DockerContainer
     from podwire.agents.kubelet.docker.runtime import Found, Runtime
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
     Options = dict[str, str]
     Verb = Callable[[Runtime, ShellContext, Options, list[str]], Awaitable[int]]

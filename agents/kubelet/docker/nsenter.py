@@ -6,13 +6,13 @@ import getopt
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.shell.commands.table import image_commands
-from podwire.emulator.shell.context import whole_number
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.commands.table import image_commands
+from podwire.emulator.userland.shell.context import whole_number
+from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.docker.runtime import Found, Runtime
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
 _SHORT: Final = "+t:m::u::i::n::p::U::C::aF"
 _LONG: Final = {

@@ -12,7 +12,7 @@ from podwire.agents.kubelet.docker.core.record import (
     DockerContainer,
     docker_name,
 )
-from podwire.emulator.workloads.image import full_name, names_image
+from podwire.emulator.userland.workloads.image import full_name, names_image
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubelet.logs import ContainerLog
     from podwire.agents.kubelet.worker import PodWorker
-    from podwire.emulator.workloads.image import PulledImage
+    from podwire.emulator.userland.workloads.image import PulledImage
 
 # The size of the pause image.
 PAUSE_BYTES = 746_888

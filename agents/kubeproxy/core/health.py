@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

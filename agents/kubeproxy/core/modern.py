@@ -19,17 +19,17 @@ from podwire.agents.kubeproxy.core.ruleset import (
     Table,
     comment,
 )
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.netfilter.matches.fields import CommentMatch
-from podwire.emulator.netstack.netfilter.matches.rate import StatisticMatch, parse_probability
-from podwire.emulator.netstack.netfilter.rules import RuleSpec
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch
+from podwire.emulator.net.stack.netfilter.matches.rate import StatisticMatch, parse_probability
+from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
     from podwire.agents.kubeproxy.core.model import ServicePort
     from podwire.agents.kubeproxy.core.topology import Choice
-    from podwire.emulator.netstack.netfilter.extension import Match
+    from podwire.emulator.net.stack.netfilter.extension import Match
 
 _MARK: Final = f"{MASQUERADE_MARK}/{MASQUERADE_MARK}"
 _NEW: Final = "-m conntrack --ctstate NEW"

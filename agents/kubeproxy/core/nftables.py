@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, overload
 
 from podwire.agents.kubeproxy.core.names import name_hash
 from podwire.agents.kubeproxy.core.ruleset import MASQUERADE_MARK, NodePort
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.hooks import Hook
-from podwire.emulator.netstack.netfilter.matches.sctp import SCTP
-from podwire.emulator.netstack.netfilter.nftables.ruleset import DSTNAT, FILTER, SRCNAT
-from podwire.emulator.netstack.netfilter.nftables.statements import (
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.stack.netfilter.matches.sctp import SCTP
+from podwire.emulator.net.stack.netfilter.nftables.ruleset import DSTNAT, FILTER, SRCNAT
+from podwire.emulator.net.stack.netfilter.nftables.statements import (
     Address,
     AddressInSet,
     Balance,
@@ -34,7 +34,7 @@ from podwire.emulator.netstack.netfilter.nftables.statements import (
     Return,
     Rule,
 )
-from podwire.emulator.netstack.netfilter.nftables.tables import (
+from podwire.emulator.net.stack.netfilter.nftables.tables import (
     AddressSet,
     Base,
     Chain,
@@ -43,13 +43,13 @@ from podwire.emulator.netstack.netfilter.nftables.tables import (
     Table,
     VerdictMap,
 )
-from podwire.emulator.netstack.packet import TCP, UDP
+from podwire.emulator.net.stack.packet import TCP, UDP
 
 if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import ServicePort
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig
     from podwire.agents.kubeproxy.core.topology import Choice
-    from podwire.emulator.netstack.netfilter.nftables.statements import Statement
+    from podwire.emulator.net.stack.netfilter.nftables.statements import Statement
 
 TABLE: Final = "kube-proxy"
 CLUSTER_IPS, NODE_PORT_IPS = "cluster-ips", "nodeport-ips"

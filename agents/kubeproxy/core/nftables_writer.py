@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from podwire.agents.kubeproxy.core import nftables
 from podwire.agents.kubeproxy.core.topology import Choice, choose
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.netfilter.nftables.tables import AddressSet, TableChange
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.netfilter.nftables.tables import AddressSet, TableChange
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.agents.kubeproxy.core.model import PortId, ServicePort, Wanted
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
-    from podwire.emulator.netstack.netfilter.nftables.tables import Table
+    from podwire.emulator.net.stack.netfilter.nftables.tables import Table
 
 T = TypeVar("T")
 

@@ -19,7 +19,7 @@ from podwire.agents.kubeproxy.core.ruleset import (
     comment,
 )
 from podwire.agents.kubeproxy.core.topology import Choice
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

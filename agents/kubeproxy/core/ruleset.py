@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.kubeproxy.core.model import Mode, Profile
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
     # (table, chain) to its rules as iptables-save prints them, without ``-A CHAIN``.
     ChainReader = Callable[[str, str], Sequence[str]]

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubeproxy.core.model import PortId, ServicePort, Wanted
     from podwire.agents.kubeproxy.core.ruleset import Jump, NodeConfig, NodePort
-    from podwire.emulator.netstack.netfilter.rules import RuleSpec
+    from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 
 # With more endpoints a port's rules are not in the order of names, see above.
 MANY_ENDPOINTS: Final = 100

@@ -10,7 +10,7 @@ import hashlib
 import json
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.apimachinery.labels import from_label_selector
+from podwire.emulator.kube.apimachinery.labels import from_label_selector
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.netstack.netfilter.iptables.programs import run_iptables
-from podwire.emulator.netstack.netfilter.sets.sets import MAX_MAXELEM
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.stack.netfilter.sets.sets import MAX_MAXELEM
 
 if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.policies import Layout, Rules
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 
 class PolicyTable:

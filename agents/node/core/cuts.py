@@ -6,14 +6,14 @@ import json
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.devices.impairment import Impairment
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.devices.impairment import Impairment
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.netstack.devices.cables import PodFaults
+    from podwire.emulator.net.stack.devices.cables import PodFaults
 
 # The name of all that is no machine of the cluster: programs on the host, the Internet.
 ELSEWHERE: Final = ""
@@ -148,7 +148,7 @@ def impairment_between(cuts: Iterable[Cut], source: str, target: str) -> Impairm
 def pod_faults(cuts: Iterable[Cut]) -> PodFaults:
     """What follows from cuts between pods, by their addresses."""
     # Tools that cut links do not need the packet path behind it.
-    from podwire.emulator.netstack.devices.cables import PodFaults
+    from podwire.emulator.net.stack.devices.cables import PodFaults
 
     faults = PodFaults({}, {}, {})
     for cut in cuts:

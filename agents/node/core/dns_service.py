@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kubeclient.meta import key_of
+from podwire.emulator.kube.client.meta import key_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

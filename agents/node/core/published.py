@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from podwire.emulator.addr import format_ip, is_port, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, is_port, parse_ip
 
 _FORM: Final = re.compile(
     r"(?:(?P<host>[^:/]+):)?(?P<real>\d+):(?P<port>\d+)(?:/(?P<protocol>\w+))?"

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.scheduler.core.static_volumes import StaticClaim, match_volumes, static_claim
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     key_of,
@@ -17,15 +17,15 @@ from podwire.emulator.kubeclient.meta import (
     resource_version,
     uid_of,
 )
-from podwire.emulator.kubeclient.placement import SELECTED_NODE, volume_fits_node
-from podwire.emulator.kubeclient.podclaims import not_made_for, pod_claims
-from podwire.emulator.kubeclient.volume_matching import NO_PROVISIONER, is_reserved_for
+from podwire.emulator.kube.client.placement import SELECTED_NODE, volume_fits_node
+from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
+from podwire.emulator.kube.client.volume_matching import NO_PROVISIONER, is_reserved_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.scheduler.core.cluster import PodInfo
-    from podwire.emulator.kubeclient.store import Lister
+    from podwire.emulator.kube.client.store import Lister
 
     Object = dict[str, Any]
 

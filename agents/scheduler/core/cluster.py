@@ -13,15 +13,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.scheduler.core.preferences import ZONE
 from podwire.agents.scheduler.core.resources import amounts, nonzero_requests, pod_requests
 from podwire.agents.scheduler.core.topology import Rules, rules_of
-from podwire.emulator.apimachinery.hostports import host_ports
-from podwire.emulator.kubeclient.meta import controller_of, labels_of, name_of, namespace_of, uid_of
+from podwire.emulator.kube.apimachinery.hostports import host_ports
+from podwire.emulator.kube.client.meta import (
+    controller_of,
+    labels_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.scheduler.core.findings import Finding
     from podwire.agents.scheduler.core.resources import Amounts
-    from podwire.emulator.apimachinery.hostports import HostPort
+    from podwire.emulator.kube.apimachinery.hostports import HostPort
 
     Object = dict[str, Any]
 

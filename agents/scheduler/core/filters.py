@@ -14,8 +14,8 @@ from podwire.agents.scheduler.core.topology import (
     EXISTING_ANTI_AFFINITY,
     SPREAD,
 )
-from podwire.emulator.apimachinery.hostports import ports_clash
-from podwire.emulator.kubeclient.placement import (
+from podwire.emulator.kube.apimachinery.hostports import ports_clash
+from podwire.emulator.kube.client.placement import (
     UNSCHEDULABLE,
     matches_node_affinity,
     tolerates,
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.scheduler.core.cluster import NodeInfo, PodInfo
-    from podwire.emulator.apimachinery.hostports import HostPort
+    from podwire.emulator.kube.apimachinery.hostports import HostPort
 
 NO_PORTS: Final = "node(s) didn't have free ports for the requested pod ports"
 FULL: Final = "Too many pods"

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.scheduler.core.filters import reasons_not_to_fit
 from podwire.agents.scheduler.core.preferences import MAX_SCORE
-from podwire.emulator.kubeclient.placement import matches_term, tolerates
+from podwire.emulator.kube.client.placement import matches_term, tolerates
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence

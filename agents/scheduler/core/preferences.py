@@ -13,7 +13,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.scheduler.core.topology import count_pods
-from podwire.emulator.kubeclient.meta import labels_of
+from podwire.emulator.kube.client.meta import labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

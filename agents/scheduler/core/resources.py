@@ -9,8 +9,8 @@ import functools
 import math
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.apimachinery import quantity
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import quantity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

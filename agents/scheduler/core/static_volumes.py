@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.apimachinery import quantity
-from podwire.emulator.kubeclient.meta import key_of, name_of
-from podwire.emulator.kubeclient.placement import volume_fits_node
-from podwire.emulator.kubeclient.volume_matching import (
+from podwire.emulator.kube.apimachinery import quantity
+from podwire.emulator.kube.client.meta import key_of, name_of
+from podwire.emulator.kube.client.placement import volume_fits_node
+from podwire.emulator.kube.client.volume_matching import (
     capacity_of,
     fits,
     is_reserved_for,

@@ -11,14 +11,14 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.apimachinery.labels import (
+from podwire.emulator.kube.apimachinery.labels import (
     Requirement,
     Selector,
     SelectorError,
     from_label_selector,
 )
-from podwire.emulator.kubeclient.meta import labels_of
-from podwire.emulator.kubeclient.placement import matches_node_affinity
+from podwire.emulator.kube.client.meta import labels_of
+from podwire.emulator.kube.client.placement import matches_node_affinity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -13,7 +13,7 @@ from __future__ import annotations
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple, Protocol, Self
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

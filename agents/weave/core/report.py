@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.weave.core.mesh.names import describe, format_name
 from podwire.agents.weave.core.mesh.targets import TargetState
-from podwire.emulator.addr import format_ip, format_mac
+from podwire.emulator.net.addr import format_ip, format_mac
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -10,16 +10,16 @@ from aiohttp import ClientError, ClientSession, ClientTimeout
 
 from podwire.agents.weave.core.report import EXPOSE
 from podwire.agents.weave.http_api import PORT
-from podwire.emulator.addr import format_ip, format_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.stack_http import StackConnector
-from podwire.emulator.shell.context import Command
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.userland.shell.context import Command
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.weave.parts.dataplane import Dataplane
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
 USAGE: Final = """\
 Usage:

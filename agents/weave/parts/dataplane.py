@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.addr import Prefix, format_mac
-from podwire.emulator.netstack.devices.tap import Tap
+from podwire.emulator.net.addr import Prefix, format_mac
+from podwire.emulator.net.stack.devices.tap import Tap
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.weave.core.ipam.messages import AddressRange
     from podwire.agents.weave.core.ipam.storage import Address
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 BRIDGE: Final = "weave"
 # The own ranges: what comes for them from outside keeps its source address.

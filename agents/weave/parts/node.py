@@ -41,11 +41,11 @@ from podwire.agents.weave.parts.dataplane import BRIDGE, Dataplane
 from podwire.agents.weave.parts.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.parts.policies import LAYOUT
 from podwire.agents.weave.takeover import Takeover
-from podwire.emulator.addr import format_ip, format_mac, parse_ip
-from podwire.emulator.errors import PeerError, UsageError
-from podwire.emulator.runtime.kept_file import KeptFile
-from podwire.emulator.runtime.notes import Notes
-from podwire.emulator.runtime.stack_http import StackSite
+from podwire.emulator.base.errors import PeerError, UsageError
+from podwire.emulator.base.files.kept_file import KeptFile
+from podwire.emulator.base.notes import Notes
+from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.net.aio.stack_http import StackSite
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

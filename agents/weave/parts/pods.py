@@ -11,10 +11,10 @@ from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.core.ipam.storage import Address
 from podwire.agents.weave.core.report import EXPOSE
 from podwire.agents.weave.parts.dataplane import BRIDGE
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.meta import pod_address_of
-from podwire.emulator.netstack.ip.fib import Route
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.meta import pod_address_of
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.agents.networkpolicy.keeper import PolicyKeeper
     from podwire.agents.weave.addresses import Addresses
     from podwire.agents.weave.parts.dataplane import Dataplane
-    from podwire.emulator.netstack.kernel import Kernel
+    from podwire.emulator.net.stack.kernel import Kernel
 
 IFNAME: Final = "eth0"
 # The ID of a sandbox.

@@ -10,21 +10,21 @@ import socket
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cli import up
-from podwire.emulator.cli.down import end_cluster
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cli.kind import kubeconfig
 from podwire.emulator.cli.kind.images import KIND_IMAGES, can_be_real, release_layers
 from podwire.emulator.cli.kind.ownership import kind_clusters
-from podwire.emulator.cluster.directory import ClusterDirectory
-from podwire.emulator.cluster.home import cluster_directory
-from podwire.emulator.cluster.kind_config import decoding
-from podwire.emulator.cluster.kind_config.translation import ONE_VERSION, Translation
-from podwire.emulator.cluster.kind_origin import marker
-from podwire.emulator.cluster.request import Request
-from podwire.emulator.cluster.stored import has_state, how_to_go_on, read_record
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.oci.node_images import NODE_IMAGES
-from podwire.emulator.runtime.textfile import read_text_file
+from podwire.emulator.cli.lifecycle import up
+from podwire.emulator.cli.lifecycle.down import end_cluster
+from podwire.emulator.cluster.spec.kind_config import decoding
+from podwire.emulator.cluster.spec.kind_config.translation import ONE_VERSION, Translation
+from podwire.emulator.cluster.spec.kind_origin import marker
+from podwire.emulator.cluster.spec.request import Request
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.stored import has_state, how_to_go_on, read_record
+from podwire.emulator.host.oci.node_images import NODE_IMAGES
 
 if TYPE_CHECKING:
     from collections.abc import Callable

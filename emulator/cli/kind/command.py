@@ -15,7 +15,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from podwire.emulator.apimachinery.times import parse_duration_s
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.kind import clusters, kubeconfig
 from podwire.emulator.cli.kind.images import (
     Destination,
@@ -25,10 +25,10 @@ from podwire.emulator.cli.kind.images import (
 )
 from podwire.emulator.cli.kind.logs import export_logs
 from podwire.emulator.cli.kind.ownership import kind_clusters
-from podwire.emulator.cluster.home import cluster_directory
-from podwire.emulator.cluster.kind_config.validation import DEFAULT_NAME
-from podwire.emulator.cluster.spec import check_cluster_name
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.spec.kind_config.validation import DEFAULT_NAME
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable

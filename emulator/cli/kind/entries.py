@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from podwire.emulator.cluster.credentials import ADMIN, MASTERS
+from podwire.emulator.cluster.state.credentials import ADMIN, MASTERS
 
 if TYPE_CHECKING:
     Document = dict[str, Any]

@@ -6,13 +6,13 @@ import contextlib
 import os
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.images import is_built_in, load_archive
-from podwire.emulator.cluster.home import image_folder
-from podwire.emulator.cluster.stored import read_record
-from podwire.emulator.errors import UsageError
-from podwire.emulator.oci.node_images import node_names
-from podwire.emulator.oci.notices import warn
-from podwire.emulator.workloads.image import Reference, familiar
+from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.cluster.state.stored import read_record
+from podwire.emulator.host.oci.node_images import node_names
+from podwire.emulator.host.oci.notices import warn
+from podwire.emulator.userland.workloads.image import Reference, familiar
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -50,7 +50,7 @@ def destination(cluster: Path, nodes: Sequence[str] = ()) -> Destination:
 
 def release_layers() -> None:
     """Free the disk space of images that only a deleted cluster had."""
-    from podwire.emulator.oci.store import ImageStore, change
+    from podwire.emulator.host.oci.store import ImageStore, change
 
     with contextlib.suppress(OSError):  # the next change of the store tries again
         change(image_folder(), ImageStore.collect)
@@ -97,8 +97,8 @@ def _loaded(to: Destination, name: str) -> str:
 
 def _copy(references: Sequence[Reference], source: Path | None, nodes: Sequence[Path]) -> None:
     """Give nodes the images of another node, or of the user if ``source`` is None."""
-    from podwire.emulator.oci.core.documents import ImageError
-    from podwire.emulator.oci.store import change
+    from podwire.emulator.host.oci.core.documents import ImageError
+    from podwire.emulator.host.oci.store import change
 
     try:
         if nodes:
@@ -130,9 +130,9 @@ def _obstacle(cluster: Path) -> str:
 
 def _load_from_engine(to: Destination, name: str) -> bool:
     """Load an image of Docker or Podman, or else one that ``podwire images`` lists."""
-    from podwire.emulator.oci.core.documents import ImageError
-    from podwire.emulator.oci.engines import load_from_engine
-    from podwire.emulator.oci.store import ImageStore
+    from podwire.emulator.host.oci.core.documents import ImageError
+    from podwire.emulator.host.oci.engines import load_from_engine
+    from podwire.emulator.host.oci.store import ImageStore
 
     reference, first = Reference.parse(name), next(iter(to.names), None)
     try:
@@ -149,9 +149,9 @@ def _load_from_engine(to: Destination, name: str) -> bool:
 
 
 def _names_in(path: Path) -> list[str]:
-    from podwire.emulator.oci.core.documents import ImageError
-    from podwire.emulator.oci.loading import names_in
-    from podwire.emulator.oci.store import ImageStore
+    from podwire.emulator.host.oci.core.documents import ImageError
+    from podwire.emulator.host.oci.loading import names_in
+    from podwire.emulator.host.oci.store import ImageStore
 
     try:
         names = names_in(ImageStore(image_folder()), path)

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import yaml
 
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.output_file import names_descriptor, write_output_file
 from podwire.emulator.cli.kind.entries import LISTS, is_kubeconfig, split
-from podwire.emulator.cluster.home import cluster_directory
-from podwire.emulator.cluster.plan import API_PORT
-from podwire.emulator.cluster.stored import read_record
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.running.status import fetch_status
-from podwire.emulator.runtime.output_file import names_descriptor, write_output_file
+from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.spec.plan import API_PORT
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.stored import read_record
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

@@ -7,8 +7,8 @@ import os
 import stat
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.replace_file import replace_file
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.files.replace_file import replace_file
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,11 +6,11 @@ import contextlib
 import os
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.kind import kubeconfig
-from podwire.emulator.cluster.home import cluster_directory, home
-from podwire.emulator.cluster.kind_origin import is_from_kind, looks_generated
-from podwire.emulator.cluster.stored import read_record
-from podwire.emulator.errors import UsageError
+from podwire.emulator.cluster.spec.kind_origin import is_from_kind, looks_generated
+from podwire.emulator.cluster.state.home import cluster_directory, home
+from podwire.emulator.cluster.state.stored import read_record
 
 if TYPE_CHECKING:
     from pathlib import Path

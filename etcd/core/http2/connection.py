@@ -14,7 +14,7 @@ CVE-2023-44487.
 
 from __future__ import annotations
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 from podwire.etcd.core.http2 import frames as f
 from podwire.etcd.core.http2.events import (
     DataReceived,

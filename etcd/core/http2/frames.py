@@ -6,7 +6,7 @@ import enum
 import struct
 from typing import Final
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 from podwire.etcd.core.http2 import huffman
 
 if TYPE_CHECKING:

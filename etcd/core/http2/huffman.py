@@ -9,7 +9,7 @@ from __future__ import annotations
 from array import array
 from functools import cache
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 
 _EOS = 256
 # Code lengths in bits of the symbols 0..255 and EOS.

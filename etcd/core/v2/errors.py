@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 KEY_NOT_FOUND: Final = 100
 TEST_FAILED: Final = 101

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.addresses import unambiguous
+from podwire.emulator.kube.apimachinery.kinds.addresses import unambiguous
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 
 KINDS = {kind.kind: kind for kind in load_kinds()}
 HIDES = 'hides previous definition of "A", which may be dropped when using apply'

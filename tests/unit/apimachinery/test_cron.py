@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.apimachinery.cron import ScheduleError, parse_schedule, time_zone
+from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
 
 UTC = datetime.UTC
 

@@ -11,8 +11,8 @@ from podwire.agents.calico.resources.admission import admit
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
 from podwire.agents.calico.store.datastore import decode_change
 from podwire.agents.node.underlay_map import UnderlayEntry
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 DEPTHS = (gojson.MAX_DEPTH + 1, 400, 990, 5000, 200_000)
 

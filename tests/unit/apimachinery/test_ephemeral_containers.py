@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.core.pod import KIND
-from podwire.emulator.apimachinery.lifecycle import prepare_update
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_update
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 DEBUGGER = {"name": "d", "image": "busybox", "targetContainerName": "web"}
 

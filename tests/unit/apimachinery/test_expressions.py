@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery.cel.program import Budget, Program
-from podwire.emulator.apimachinery.cel.structs import PatchKeys, patch_structs, to_json
-from podwire.emulator.apimachinery.cel.syntax import ExpressionError
-from podwire.emulator.apimachinery.cel.types import DYN, Type
-from podwire.emulator.apimachinery.cel.values import CelError, TooMuchWorkError, Uint
+from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
+from podwire.emulator.kube.apimachinery.cel.structs import PatchKeys, patch_structs, to_json
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
+from podwire.emulator.kube.apimachinery.cel.types import DYN, Type
+from podwire.emulator.kube.apimachinery.cel.values import CelError, TooMuchWorkError, Uint
 
 SELF: dict[str, Any] = {
     "replicas": 3,

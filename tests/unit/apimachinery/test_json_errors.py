@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from podwire.emulator.apimachinery.gotext import json_error
+from podwire.emulator.kube.apimachinery.gotext import json_error
 
 
 @pytest.mark.parametrize(

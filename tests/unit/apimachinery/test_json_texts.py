@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from podwire.agents.apiserver.cache import Entry
 from podwire.agents.apiserver.definitions import shapes
 from podwire.agents.apiserver.patching import MERGE, apply_patch
-from podwire.emulator.apimachinery import strict
-from podwire.emulator.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
-from podwire.emulator.apimachinery.objects import dump_json, parse_json
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery import strict
+from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
+from podwire.emulator.kube.apimachinery.objects import dump_json, parse_json
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 texts = st.text(st.characters(codec="utf-8"), max_size=4)
 documents = st.recursive(

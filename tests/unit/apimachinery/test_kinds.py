@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from podwire.agents.apiserver.definitions import shapes
-from podwire.emulator.apimachinery import kinds
-from podwire.emulator.apimachinery.kinds import batch, table
-from podwire.emulator.apimachinery.kinds.autoscaling.firstversion import to_first, to_newest
-from podwire.emulator.apimachinery.kinds.table import KINDS, load_kinds
-from podwire.emulator.apimachinery.resources import Registry
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import kinds
+from podwire.emulator.kube.apimachinery.kinds import batch, table
+from podwire.emulator.kube.apimachinery.kinds.autoscaling.firstversion import to_first, to_newest
+from podwire.emulator.kube.apimachinery.kinds.table import KINDS, load_kinds
+from podwire.emulator.kube.apimachinery.resources import Registry
 from tests.support.examples import example_of
 from tests.support.kind_transcripts import answer_all
 

@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery import lifecycle
-from podwire.emulator.apimachinery.convert import from_storage, to_storage
-from podwire.emulator.apimachinery.kinds.releases import kinds_of
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.lifecycle import DeleteOptions, plan_delete
-from podwire.emulator.apimachinery.objects import copy_json
-from podwire.emulator.apimachinery.quantity import canonical, parse
-from podwire.emulator.apimachinery.resources import Registry, ResourceType
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery import lifecycle
+from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
+from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, plan_delete
+from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.quantity import canonical, parse
+from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 REGISTRY = Registry(load_kinds())
 NOW = 1_000_000.0

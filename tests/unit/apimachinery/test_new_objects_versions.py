@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
-from podwire.emulator.apimachinery.lifecycle import prepare_create
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 
 def metadata_after_creation(version: str) -> dict[str, str]:

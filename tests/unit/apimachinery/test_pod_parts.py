@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 
 C = "spec.containers[0]"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.apimachinery.proxiedlinks import Behind
+from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
 POD = "/api/v1/namespaces/default/pods/web/proxy"
 BEHIND = Behind(path=POD, target="10.244.1.2:80", asked="127.0.0.1:6443")

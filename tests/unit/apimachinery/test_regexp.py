@@ -8,7 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.apimachinery.regexp import Effort, RegexpError, TooCostlyError, parse, search
+from podwire.emulator.kube.apimachinery.regexp import (
+    Effort,
+    RegexpError,
+    TooCostlyError,
+    parse,
+    search,
+)
 
 STEPS = 40_000
 

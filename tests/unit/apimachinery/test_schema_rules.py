@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.apiextensions.definitionschema import check_schema
-from podwire.emulator.apimachinery.resources import Strategy
-from podwire.emulator.apimachinery.schemarules import with_rules
-from podwire.emulator.apimachinery.structural import validate
+from podwire.emulator.kube.apimachinery.kinds.apiextensions.definitionschema import check_schema
+from podwire.emulator.kube.apimachinery.resources import Strategy
+from podwire.emulator.kube.apimachinery.schemarules import with_rules
+from podwire.emulator.kube.apimachinery.structural import validate
 
 Obj = dict[str, Any]
 

@@ -6,9 +6,9 @@ from fractions import Fraction
 
 import pytest
 
-from podwire.emulator.apimachinery import fieldselector, labels, quantity
-from podwire.emulator.apimachinery.times import age, human_duration
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import fieldselector, labels, quantity
+from podwire.emulator.kube.apimachinery.times import age, human_duration
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.resources import Registry
-from podwire.emulator.apimachinery.table import TableOptions, table
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.resources import Registry
+from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 NOW = 1_000_000.0
 BORN = "1970-01-12T13:41:40Z"  # five minutes before NOW

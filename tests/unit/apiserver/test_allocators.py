@@ -9,9 +9,9 @@ import pytest
 
 from podwire.agents.apiserver.allocators import ip_band, ip_pool, port_band, port_pool
 from podwire.agents.apiserver.services import ServiceAddresses
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.errors import ExhaustedError
+from podwire.emulator.base.errors import ExhaustedError
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 
 def service(name: str, **spec: Any) -> dict[str, Any]:

@@ -9,11 +9,11 @@ import pytest
 from podwire.agents.apiserver.cache import Bucket, Entry, Event
 from podwire.agents.apiserver.lists import Selection
 from podwire.agents.apiserver.watching import Watcher
-from podwire.emulator.apimachinery import fieldselector, labels
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as PODS
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.lifecycle import prepare_update
-from podwire.emulator.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery import fieldselector, labels
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as PODS
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.lifecycle import prepare_update
+from podwire.emulator.kube.apimachinery.objects import dump_json
 from tests.support.operations import executed_lines
 
 KNOWN = fieldselector.selectable_fields(PODS, {})

@@ -12,9 +12,9 @@ from aiohttp.test_utils import make_mocked_request
 from podwire.agents.apiserver import openapi, swagger
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.crds import Definitions, resources_of
-from podwire.emulator.apimachinery.convert import from_storage
-from podwire.emulator.apimachinery.kinds.table import load_kinds
-from podwire.emulator.apimachinery.resources import Registry
+from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+from podwire.emulator.kube.apimachinery.resources import Registry
 
 SPEC: dict[str, Any] = {
     "type": "object",

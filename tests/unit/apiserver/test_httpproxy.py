@@ -13,7 +13,7 @@ from aiohttp.test_utils import TestServer
 from yarl import URL
 
 from podwire.agents.apiserver.httpproxy import pass_on
-from podwire.emulator.apimachinery.proxiedlinks import Behind
+from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -9,8 +9,8 @@ import pytest
 from podwire.agents.apiserver.inside import InsideAccess
 from podwire.agents.apiserver.installed_dns import gives_way, inherit_address
 from podwire.agents.node.core.dns_service import name_of_dns
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.resource import SERVICES
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import SERVICES
 from tests.support.api_servers import TOKEN, api_server
 
 if TYPE_CHECKING:

@@ -17,16 +17,16 @@ from podwire.agents.apiserver.body import decode
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
 from podwire.agents.apiserver.negotiate import JSON, YAML
 from podwire.agents.apiserver.patching import MERGE, apply_patch
-from podwire.emulator.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.apimachinery.strict import MAX_VALUES
+from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.strict import MAX_VALUES
 from tests.support.api_servers import TOKEN, api_server
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Processor time for which one request may hold all others up.
 MAX_STRETCH_S = 0.05

@@ -10,7 +10,7 @@ import pytest
 
 from podwire.agents.apiserver.cache import Cache, object_key
 from podwire.agents.apiserver.revisions import Revisions
-from podwire.emulator.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.objects import dump_json
 from tests.support.api_servers import MemoryStore
 from tests.support.waiting import until
 

@@ -24,7 +24,7 @@ from podwire.agents.apiserver.rbac.core.nodes import (
 )
 from podwire.agents.apiserver.rbac.core.policy import Policy
 from podwire.agents.apiserver.rbac.core.writes import check_write
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 Obj = dict[str, Any]
 GROUP = "rbac.authorization.k8s.io"

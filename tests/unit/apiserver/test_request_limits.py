@@ -7,10 +7,10 @@ import pytest
 from podwire.agents.apiserver.body import decode
 from podwire.agents.apiserver.negotiate import MAX_WARNINGS_CHARS, YAML, respond
 from podwire.agents.apiserver.patching import JSON_PATCH, apply_patch
-from podwire.emulator.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.yamltext import load_yaml
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 # Each line stands for nine times the one before it.
 MULTIPLYING = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n" + "".join(

@@ -21,8 +21,8 @@ from podwire.agents.apiserver.sharing import (
     in_parts,
     select,
 )
-from podwire.emulator.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.runtime.stretches import Measured, StepClock
+from podwire.emulator.base.stretches import Measured, StepClock
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from podwire.agents.apiserver.tokens import ServiceAccountTokens
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.apimachinery.times import parse_rfc3339
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
 ACCOUNT = {"metadata": {"name": "bot", "namespace": "ns", "uid": "u1"}}
 POD = {"metadata": {"name": "p", "namespace": "ns", "uid": "u2"}}

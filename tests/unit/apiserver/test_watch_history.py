@@ -14,7 +14,7 @@ from podwire.agents.apiserver.config import (
     WATCH_RING_OLDER,
     WATCH_RING_S,
 )
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 
 def entry(name: str, revision: int, text: str = "") -> Entry:

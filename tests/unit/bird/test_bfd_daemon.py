@@ -14,8 +14,8 @@ from podwire.agents.bird.bfd_daemon import BfdDaemon
 from podwire.agents.bird.core.config import BfdOptions
 from podwire.agents.bird.core.events import BfdUnwanted, BfdWanted
 from podwire.agents.bird.core.monitoring.bfd import BfdPacket, BfdState
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
 from tests.support.bgp_peers import until
 
 if TYPE_CHECKING:

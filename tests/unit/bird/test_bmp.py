@@ -20,8 +20,8 @@ from podwire.agents.bird.core.session.connections import COLLISION_WINDOW_S
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.observers import BmpClient
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.net.addr import parse_ip
 from tests.support import bmp_collector
 from tests.support.bgp_peers import until
 from tests.support.bgp_restarts import INSIDE

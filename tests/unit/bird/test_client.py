@@ -10,7 +10,7 @@ import pytest
 from podwire.agents.bird.core.events import ProtocolLogged
 from podwire.agents.bird.ctl.client import client_command
 from podwire.agents.bird.ctl.core.completion import complete, help_text
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from tests.support.bgp_speakers import speaker_config
 from tests.support.bird_ctl import controlled
 from tests.support.shells import make_context

@@ -22,7 +22,7 @@ from podwire.agents.bird.ctl.core.reply import CommandError, Dialect, Line, fram
 from podwire.agents.bird.ctl.core.show_routes import show_route
 from podwire.agents.bird.ctl.core.times import Times
 from podwire.agents.bird.ctl.server import MAX_COMMAND, MAX_SESSIONS
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp_node import attributes, neighbor, node
 from tests.support.bgp_speakers import World, bgp, calico_bgp, channel, speaker_config
 from tests.support.bgp_updates import update

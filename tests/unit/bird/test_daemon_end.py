@@ -13,8 +13,8 @@ from podwire.agents.bird.core.config import KernelConfig
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.netlink import NamespacePort
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.listener import listen_tcp
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import speaker_config
 
 if TYPE_CHECKING:

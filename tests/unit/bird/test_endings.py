@@ -27,7 +27,7 @@ from podwire.agents.bird.core.messages.update import announcements
 from podwire.agents.bird.core.monitoring.mrt import rib_attributes
 from podwire.agents.bird.core.net import Afi
 from podwire.agents.bird.core.speaker import Speaker
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp_restarts import BOTH, INSIDE, capable, keys, learnt, with_routes
 from tests.support.bgp_speakers import HandPeer, World, bgp, calico_bgp, channel, speaker_config
 from tests.support.bgp_updates import update

@@ -32,17 +32,17 @@ from podwire.agents.bird.core.routes import adj_rib_out as export
 from podwire.agents.bird.core.snapshot import routes, routes_of
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.netlink import NamespacePort
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.show.route import render_ip_route
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.show.route import render_ip_route
 from tests.support.bgp_node import DIRECT, KERNEL, attributes, config, neighbor, node
 from tests.support.bgp_speakers import HandPeer, bgp, channel, speaker_config
 from tests.support.bgp_updates import update
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.machine.kernel import Interface, KernelRoute
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 """Calico's own settings."""
 

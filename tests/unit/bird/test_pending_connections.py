@@ -15,8 +15,8 @@ from podwire.agents.bird.core.config import SpeakerConfig
 from podwire.agents.bird.core.messages.message import OPEN
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.daemon import BirdDaemon
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.runtime.listener import listen_tcp
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp_speakers import bgp
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from podwire.agents.bird.core.routes import update_receiver
 from podwire.agents.bird.core.session.restart import STALE_PATH_S
 from podwire.agents.bird.core.snapshot import protocols
 from podwire.agents.bird.core.speaker import Speaker
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp_restarts import BOTH, INSIDE, capable, keys, learnt, with_routes
 from tests.support.bgp_speakers import HandPeer, World, bgp, calico_bgp, channel, speaker_config
 from tests.support.bgp_updates import update

@@ -25,7 +25,7 @@ from podwire.agents.bird.core.messages.message import (
     message,
 )
 from podwire.agents.bird.core.net import Afi
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp_speakers import HandPeer, bgp, channel, speaker_config
 from tests.support.bgp_updates import AS_PATH, GOOD, NEXT_HOP, NLRI, ORIGIN, update
 

@@ -21,8 +21,8 @@ from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.known_fields import unknown_fields
 from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.store.client import ResourceClient
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import PodwireError
 from tests.support.calico_memory import MemoryDatastore
 
 if TYPE_CHECKING:

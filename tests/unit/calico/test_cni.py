@@ -30,11 +30,11 @@ from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.store import client
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Query, Update
-from podwire.emulator.addr import Prefix, format_mac, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.show.route import render_ip_route
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_mac, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.show.route import render_ip_route
 from tests.support.calico_cluster import Cluster
 from tests.support.calico_memory import MemoryDatastore
 

@@ -37,8 +37,8 @@ from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.agents.calico.store.datastore import KVPair
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 MASTER, ONE, TWO = "kube-master", "kube-node-1", "kube-node-2"
 

@@ -19,10 +19,10 @@ from podwire.agents.calico.ipam.core.model import affinity_key, affinity_value, 
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.store.datastore import Create
-from podwire.emulator.kubeclient import RestClient
-from podwire.emulator.kubeclient.resource import SECRETS
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client import RestClient
+from podwire.emulator.kube.client.resource import SECRETS
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until

@@ -34,7 +34,7 @@ from podwire.agents.calico.store.datastore import (
     Update,
 )
 from podwire.agents.calico.store.mirror import Mirror
-from podwire.emulator.runtime.clock import Clock
+from podwire.emulator.base.clock import Clock
 from podwire.etcd.client import CompactedError, EtcdClient, EtcdError
 from podwire.etcd.core.errors import Code
 from tests.support.calico_memory import MemoryChanges, MemoryDatastore

@@ -21,7 +21,7 @@ from podwire.agents.calico.felix.core.policy_rules import RequiredSets, render_r
 from podwire.agents.calico.felix.core.rules import Chain
 from podwire.agents.calico.felix.core.tables import appended_lines
 from podwire.agents.calico.resources.selector import parse_selector
-from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 ALLOW_ALL = (PolicyRule("Allow"),)
 KNS = Profile("kns.default", ALLOW_ALL, ALLOW_ALL)

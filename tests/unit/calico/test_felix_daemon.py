@@ -18,9 +18,9 @@ from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.store.pace import Pace
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.role import RoleEnv
 from tests.support.calico_far_pods import POLICIES, pod, sets_of
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.calico_policy_world import NODE, World

@@ -22,13 +22,13 @@ from podwire.agents.calico.felix.core.model import (
 )
 from podwire.agents.calico.felix.core.network import vtep_mac
 from podwire.agents.calico.resources.selector import parse_selector
-from podwire.emulator.addr import Prefix, format_ip, format_mac, parse_ip
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.netfilter import run_iptables_save
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.show.route import render_ip_route
-from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import ipv4, udp
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.netfilter import run_iptables_save
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.show.route import render_ip_route
+from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.wire import ipv4, udp
 from tests.support.calico_kernels import CalicoSegment
 
 ALLOW = (PolicyRule("Allow"),)

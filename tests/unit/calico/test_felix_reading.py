@@ -9,7 +9,7 @@ from podwire.agents.calico.felix.core.reading import StateReader, read_state
 from podwire.agents.calico.kubecontrollers.core.conversion import endpoint_labels, namespace_profile
 from podwire.agents.calico.resources.kinds import endpoint_name, new_resource, resource_key
 from podwire.agents.calico.store.datastore import KVPair
-from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 
 def kvp(resource: dict[str, Any], revision: int = 1) -> dict[str, KVPair]:

@@ -27,11 +27,11 @@ from podwire.agents.calico.resources.kinds import (
 from podwire.agents.calico.resources.validation.resource import prepare
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import KVPair
-from podwire.emulator.apimachinery.kinds.networking.networkpolicy import KIND as NETWORK_POLICY
-from podwire.emulator.kubeclient import RestClient
-from podwire.emulator.kubeclient.informer import SharedInformers
-from podwire.emulator.kubeclient.resource import NAMESPACES, NETWORKPOLICIES, NODES, PODS
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.kube.apimachinery.kinds.networking.networkpolicy import KIND as NETWORK_POLICY
+from podwire.emulator.kube.client import RestClient
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, NODES, PODS
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.calico.resources.net import Cidr, Ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 
 @pytest.mark.parametrize(

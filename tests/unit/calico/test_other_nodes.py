@@ -18,9 +18,9 @@ from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource, to_stored
 from podwire.agents.calico.resources.net import Cidr
-from podwire.emulator.runtime.clock import loop_clock
-from podwire.emulator.runtime.role import RoleEnv
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.net.sim.loop import SimLoop
 from tests.support.calico_far_pods import sets_of
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.calico_policy_world import NODE, World

@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.agents.calico.store.pace import MAX_REST_S, Pace
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.net.sim.loop import SimLoop
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 from podwire.agents.bird.core.session.fsm import State
 from podwire.agents.calico.parts.readiness import PEERS_TIMEOUT_S, until_established
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.net.sim.loop import SimLoop
 
 STEP_S = PEERS_TIMEOUT_S - 1
 

@@ -11,7 +11,7 @@ from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Query
 from podwire.agents.kubelet.core.node import node_labels
-from podwire.emulator.runtime.clock import Clock
+from podwire.emulator.base.clock import Clock
 from tests.support.calico_memory import MemoryDatastore
 
 if TYPE_CHECKING:

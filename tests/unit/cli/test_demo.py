@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.cli import demo
-from podwire.emulator.cli.demo import Demo
+from podwire.emulator.cli.lifecycle import demo
+from podwire.emulator.cli.lifecycle.demo import Demo
 
 
 @pytest.fixture

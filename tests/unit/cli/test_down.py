@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.directory import ClusterDirectory
-from podwire.emulator.running.ending import stop
-from podwire.emulator.runtime.control import Call, ControlServer
+from podwire.emulator.cluster.client.ending import stop
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.host.sockets.control import Call, ControlServer
 
 if TYPE_CHECKING:
     from pathlib import Path

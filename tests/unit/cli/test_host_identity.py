@@ -6,8 +6,8 @@ import socket
 
 import pytest
 
-from podwire.emulator.cli import host_identity
-from podwire.emulator.cli.host_identity import address_towards, host_name, node_name
+from podwire.emulator.cli.components import host_identity
+from podwire.emulator.cli.components.host_identity import address_towards, host_name, node_name
 
 
 @pytest.mark.parametrize(

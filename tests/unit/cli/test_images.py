@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.cli.main import main
-from podwire.emulator.images.table import default_registry
+from podwire.emulator.userland.images.table import default_registry
 
 
 def test_all_images_are_listed_with_what_they_do(capsys: pytest.CaptureFixture[str]) -> None:

@@ -16,22 +16,23 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from podwire.emulator.cli import kind, up
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.tls.certificates import new_certificate
+from podwire.emulator.cli import kind
 from podwire.emulator.cli.kind.images import KIND_IMAGES
-from podwire.emulator.cluster.credentials import ADMIN, Credentials
-from podwire.emulator.cluster.directory import ClusterDirectory
-from podwire.emulator.cluster.home import cluster_directory, image_folder
-from podwire.emulator.cluster.kind_origin import LOCAL_IMAGES, marker
-from podwire.emulator.cluster.request import Record, Request
-from podwire.emulator.cluster.stored import write_record
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.images.table import image_modules
-from podwire.emulator.oci.images import KindRegistry
-from podwire.emulator.oci.loading import load
-from podwire.emulator.oci.node_images import node_names
-from podwire.emulator.oci.store import ImageStore
-from podwire.emulator.runtime.certificates import new_certificate
-from podwire.emulator.workloads.registry import ImageNotFoundError
+from podwire.emulator.cli.lifecycle import up
+from podwire.emulator.cluster.spec.kind_origin import LOCAL_IMAGES, marker
+from podwire.emulator.cluster.spec.request import Record, Request
+from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.home import cluster_directory, image_folder
+from podwire.emulator.cluster.state.stored import write_record
+from podwire.emulator.host.oci.images import KindRegistry
+from podwire.emulator.host.oci.loading import load
+from podwire.emulator.host.oci.node_images import node_names
+from podwire.emulator.host.oci.store import ImageStore
+from podwire.emulator.userland.images.table import image_modules
+from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 from tests.support.image_archives import entry, image, pack, save_docker
 
 if TYPE_CHECKING:
@@ -302,8 +303,8 @@ def test_logs_are_exported_only_into_the_directory(tmp_path: Path) -> None:
 def archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """An archive of myapp:latest, for an ordinary user without Docker or subordinate IDs."""
     monkeypatch.setattr("podwire.emulator.cli.kind.images.can_be_real", lambda: True)
-    monkeypatch.setattr("podwire.emulator.oci.store.has_other_users", lambda: False)
-    monkeypatch.setattr("podwire.emulator.oci.engines.engines", list)
+    monkeypatch.setattr("podwire.emulator.host.oci.store.has_other_users", lambda: False)
+    monkeypatch.setattr("podwire.emulator.host.oci.engines.engines", list)
     return save_docker(tmp_path / "a.tar", "myapp:latest", image((pack((entry("a"),)),), {}))
 
 

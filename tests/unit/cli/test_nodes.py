@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from podwire.agents.node.core.cuts import KUBE_PROXY, Cut
-from podwire.emulator.cli import health, nodes
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.kubeclient.errors import ApiError
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.lifecycle import health, nodes
+from podwire.emulator.kube.client.errors import ApiError
 
 if TYPE_CHECKING:
     from pathlib import Path

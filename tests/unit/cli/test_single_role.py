@@ -12,23 +12,23 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.addr import format_ip
-from podwire.emulator.cli import node
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tls.certificates import VALID_FOR
+from podwire.emulator.cli.components import node
+from podwire.emulator.cli.components.node import check_network
 from podwire.emulator.cli.main import main
-from podwire.emulator.cli.node import check_network
-from podwire.emulator.cluster.authority import Authority
-from podwire.emulator.cluster.blocks import claim_free_block
-from podwire.emulator.cluster.plan import make_plan, preferred_block
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.certificates import VALID_FOR
-from podwire.emulator.runtime.control import ControlServer
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import make_plan, preferred_block
+from podwire.emulator.cluster.state.authority import Authority
+from podwire.emulator.cluster.state.blocks import claim_free_block
+from podwire.emulator.host.sockets.control import ControlServer
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.cluster.plan import ClusterPlan
-    from podwire.emulator.runtime.control import Call
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.sockets.control import Call
 
 ELSEWHERE = ["--underlay", "127.9.9.9"]
 

@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster import blocks, plan
-from podwire.emulator.cluster.blocks import claim_free_block, share_block
-from podwire.emulator.cluster.plan import preferred_block
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec import plan
+from podwire.emulator.cluster.spec.plan import preferred_block
+from podwire.emulator.cluster.state import blocks
+from podwire.emulator.cluster.state.blocks import claim_free_block, share_block
 
 if TYPE_CHECKING:
     from pathlib import Path

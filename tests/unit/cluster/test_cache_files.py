@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.cache_files import belongs_to_user
+from podwire.emulator.base.files.cache_files import belongs_to_user
 
 if TYPE_CHECKING:
     import pytest

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.capacity import Room, find_room, shortage
-from podwire.emulator.cluster.immortal import HAS_IMMORTALS
-from podwire.emulator.cluster.spec import load_spec
+from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.supervisor.capacity import Room, find_room, shortage
 
 if TYPE_CHECKING:
     from pathlib import Path

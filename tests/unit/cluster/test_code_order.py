@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from podwire.emulator.cluster import order
-from podwire.emulator.cluster.order import Order, order_of
+from podwire.emulator.base.cpython import order
+from podwire.emulator.base.cpython.order import Order, order_of
 
 if TYPE_CHECKING:
     from types import FunctionType

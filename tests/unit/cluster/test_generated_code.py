@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import attr
 
-from podwire.emulator.cluster.generated_code import MAX_BYTES, MIN_LEARNT, GeneratedCode
+from podwire.emulator.base.cpython.generated_code import MAX_BYTES, MIN_LEARNT, GeneratedCode
 
 if TYPE_CHECKING:
     from pathlib import Path

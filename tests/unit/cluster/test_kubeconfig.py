@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from podwire.emulator.cluster.kubeconfig import render_kubeconfig
-from podwire.emulator.cluster.pki import CertificateFiles
+from podwire.emulator.cluster.state.kubeconfig import render_kubeconfig
+from podwire.emulator.cluster.state.pki import CertificateFiles
 
 if TYPE_CHECKING:
     from pathlib import Path

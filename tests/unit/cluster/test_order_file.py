@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.cluster import order_file
-from podwire.emulator.cluster.cache_files import MAX_FILES, cache_folder
-from podwire.emulator.cluster.early_names import early_file
-from podwire.emulator.cluster.order import Order
-from podwire.emulator.cluster.order_file import MAX_BYTES, OrderFile
+from podwire.emulator.base.cpython import order_file
+from podwire.emulator.base.cpython.early_names import early_file
+from podwire.emulator.base.cpython.order import Order
+from podwire.emulator.base.cpython.order_file import MAX_BYTES, OrderFile
+from podwire.emulator.base.files.cache_files import MAX_FILES, cache_folder
 
 ORDER = Order({"json": frozenset({"loads", "dumps"})}, ("loads", "dumps"), True, is_current=True)
 

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from podwire.emulator.cluster import order, order_recorder
-from podwire.emulator.cluster.order import Order, move_code_together
-from podwire.emulator.cluster.order_file import OrderFile
-from podwire.emulator.cluster.order_recorder import Coverage, OrderRecorder
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.rng import real_rng
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.cpython import order, order_recorder
+from podwire.emulator.base.cpython.order import Order, move_code_together
+from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.cpython.order_recorder import Coverage, OrderRecorder
+from podwire.emulator.base.rng import real_rng
+from podwire.emulator.base.role import RoleEnv
 
 if TYPE_CHECKING:
     from pathlib import Path

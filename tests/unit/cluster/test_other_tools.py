@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from podwire.agents.flannel.network import Flannel
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.cluster.spec import ClusterSpec, load_spec
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, load_spec
+from podwire.emulator.net.addr import Prefix, format_ip
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 NO_BALANCER = "node.kubernetes.io/exclude-from-external-load-balancers"

@@ -13,9 +13,9 @@ import yaml
 from cryptography import x509
 from cryptography.x509.verification import ExtensionPolicy, PolicyBuilder, Store, VerificationError
 
-from podwire.emulator.cluster.authority import Authority
-from podwire.emulator.cluster.credentials import ADMIN, Credentials
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.state.authority import Authority
+from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
 from tests.released.checkout import unpack
 
 if TYPE_CHECKING:

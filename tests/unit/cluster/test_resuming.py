@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.directory import ClusterDirectory
-from podwire.emulator.cluster.request import FORMAT, Record, Request, with_absolute_files
-from podwire.emulator.cluster.resuming import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, check_cluster_name, load_spec
+from podwire.emulator.cluster.spec.request import FORMAT, Record, Request, with_absolute_files
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.resuming import (
     FIELDS,
     IGNORED,
     MAX_NAME,
@@ -21,9 +23,7 @@ from podwire.emulator.cluster.resuming import (
     choose_start,
     name_aside,
 )
-from podwire.emulator.cluster.spec import ClusterSpec, check_cluster_name, load_spec
-from podwire.emulator.cluster.stored import open_directory, save_to_disk, write_record
-from podwire.emulator.errors import UsageError
+from podwire.emulator.cluster.state.stored import open_directory, save_to_disk, write_record
 from podwire.etcd.core.access import EtcdAccess
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import os
 import types
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster import roles
+from podwire.emulator.cluster.components import roles
 
 if TYPE_CHECKING:
     import pytest

@@ -15,12 +15,12 @@ import yaml
 from jsonschema import Draft7Validator
 
 from podwire.agents import networks
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.field_descriptions import DESCRIPTIONS
-from podwire.emulator.cluster.fields import Fields
-from podwire.emulator.cluster.schema import cluster_schema
-from podwire.emulator.cluster.spec import API_VERSION, load_spec
-from podwire.emulator.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import API_VERSION, load_spec
+from podwire.emulator.cluster.spec.field_descriptions import DESCRIPTIONS
+from podwire.emulator.cluster.spec.fields import Fields
+from podwire.emulator.cluster.spec.schema import cluster_schema
 from tests.support.other_packages import metadata_of
 
 if TYPE_CHECKING:
@@ -189,8 +189,8 @@ def test_every_description_belongs_to_a_field() -> None:
 
 def test_every_field_that_the_source_reads_is_in_the_schema() -> None:
     """This finds a field that is read only under a condition that no sample file meets."""
-    sources = [*ROOT.glob("emulator/cluster/*.py"), *ROOT.glob("agents/*/network.py")]
-    sources.remove(ROOT / "emulator/cluster/schema.py")
+    sources = [*ROOT.glob("emulator/cluster/spec/*.py"), *ROOT.glob("agents/*/network.py")]
+    sources.remove(ROOT / "emulator/cluster/spec/schema.py")
     readers = [text for path in sources if "cluster.fields import" in (text := path.read_text())]
     read = {
         call.args[0].value

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster import membership
-from podwire.emulator.cluster.joining import Joining
-from podwire.emulator.cluster.plan import MAX_ADDED, make_plan
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.control import Call
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import MAX_ADDED, make_plan
+from podwire.emulator.cluster.supervisor import membership
+from podwire.emulator.cluster.supervisor.joining import Joining
+from podwire.emulator.host.sockets.control import Call
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.directory import ClusterDirectory
-from podwire.emulator.cluster.plan import make_plan
-from podwire.emulator.cluster.sockets import LONGEST_NAME, make_socket_folder
-from podwire.emulator.cluster.spec import ROLES, load_spec
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.core.control_frames import MAX_UNIX_PATH
+from podwire.emulator.base.control_frames import MAX_UNIX_PATH
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import ROLES, load_spec
+from podwire.emulator.cluster.spec.plan import make_plan
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.sockets import LONGEST_NAME, make_socket_folder
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

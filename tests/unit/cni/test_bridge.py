@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.cni.bridge import BridgeConf, BridgePlugin
 from podwire.agents.cni.result import AddressConf
-from podwire.emulator.addr import parse_ip
+from podwire.emulator.net.addr import parse_ip
 from tests.support.joined_kernels import Segment
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -11,7 +11,7 @@ from podwire.agents.cni.delegate import render_delegate
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.result import AddressConf, CniResult, Interface, RouteConf
 from podwire.agents.cni.subnetenv import missing_file, parse_subnet_env
-from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 SUBNET_ENV = (
     "FLANNEL_NETWORK=10.2.0.0/16\nFLANNEL_SUBNET=10.2.59.1/24\n"

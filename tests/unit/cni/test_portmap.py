@@ -9,11 +9,11 @@ import pytest
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.portmap import PortMapping, port_mappings, set_up, tear_down
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 
 def pod(*ports: dict[str, Any], **spec: Any) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from podwire.agents.cni.portmap import PortMapping, set_up, tear_down
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 from tests.support.joined_kernels import Segment
 
 

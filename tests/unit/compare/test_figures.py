@@ -7,11 +7,11 @@ import math
 
 import pytest
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.compare import counters
 from podwire.emulator.compare.cluster import Traffic
 from podwire.emulator.compare.figures import Run, Setting, by_setting, percentile, summarize
 from podwire.emulator.compare.text import format_number, from_csv, merge, table_lines, to_csv
-from podwire.emulator.errors import UsageError
 
 SETTING = Setting("virtual time", 5, 0)
 LIMITS = {"poweroff": 300.0}

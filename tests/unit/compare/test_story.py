@@ -10,7 +10,7 @@ import pytest
 
 from podwire.emulator.compare.cluster import Pod, Traffic
 from podwire.emulator.compare.story import INEXACT, Pace, play
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

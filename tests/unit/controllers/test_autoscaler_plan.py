@@ -20,7 +20,7 @@ from podwire.agents.controllers.horizontalpodautoscaler.core.measured import (
     wish_for,
 )
 from podwire.agents.controllers.horizontalpodautoscaler.core.plan import Autoscaler, Step
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.client.meta import format_time
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0

@@ -18,10 +18,10 @@ from podwire.agents.controllers.garbagecollector.core import (
 from podwire.agents.controllers.job.core.plan import plan_job
 from podwire.agents.controllers.shared.core.actions import Delete, Patch, replacing
 from podwire.agents.controllers.shared.core.expectations import EXPECTATION_TIMEOUT_S, Expectations
-from podwire.emulator.apimachinery import mergepatch
-from podwire.emulator.kubeclient.controller import Controller
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.resource import CONFIGMAPS
+from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.client.controller import Controller
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import CONFIGMAPS
 
 
 def test_expectations_that_were_given_up_do_not_count_any_more() -> None:

@@ -20,9 +20,9 @@ from podwire.agents.controllers.certificatesigningrequest.core import (
     Requested,
 )
 from podwire.agents.controllers.certificatesigningrequest.signing import SigningRequest
-from podwire.emulator.cluster.authority import Authority
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.state.authority import Authority
+from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
     from pathlib import Path

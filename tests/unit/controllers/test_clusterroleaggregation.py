@@ -6,7 +6,7 @@ from typing import Any
 
 from podwire.agents.controllers.clusterroleaggregation.core import plan_rules
 from podwire.agents.controllers.shared.core.actions import Patch, Plan
-from podwire.emulator.kubeclient.resource import CLUSTERROLES
+from podwire.emulator.kube.client.resource import CLUSTERROLES
 
 Object = dict[str, Any]
 

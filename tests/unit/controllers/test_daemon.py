@@ -12,8 +12,10 @@ import pytest
 
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
-from podwire.emulator.kubeclient import RestClient
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.clock import Clock, real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client import RestClient
+from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     CONTROLLERREVISIONS,
     DAEMONSETS,
@@ -30,8 +32,6 @@ from podwire.emulator.kubeclient.resource import (
     SERVICEACCOUNTS,
     SERVICES,
 )
-from podwire.emulator.runtime.clock import Clock, real_clock
-from podwire.emulator.runtime.role import RoleEnv
 from tests.support.kube_fakes import FakeApi, FakeKubelet
 from tests.support.waiting import until
 

@@ -17,8 +17,8 @@ from podwire.agents.controllers.daemonset.core import (
 )
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
-from podwire.emulator.kubeclient.meta import format_time
-from podwire.emulator.kubeclient.resource import DAEMONSETS
+from podwire.emulator.kube.client.meta import format_time
+from podwire.emulator.kube.client.resource import DAEMONSETS
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0

@@ -20,8 +20,8 @@ from podwire.agents.controllers.deployment.core.status import deployment_status,
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
 from podwire.agents.controllers.shared.core.replicas import plan_replicas, replicaset_status
 from podwire.agents.controllers.shared.core.template import fnv32a, safe_encode, template_hash
-from podwire.emulator.apimachinery import mergepatch
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.client.meta import format_time
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0

@@ -9,15 +9,15 @@ from typing import Any
 import pytest
 
 from podwire.agents.controllers.disruption.core import failed_status, plan_budget
-from podwire.emulator.apimachinery.disruptions import (
+from podwire.emulator.kube.apimachinery.disruptions import (
     budget_of,
     covers,
     lets_go_unready,
     needs_no_budget,
     take,
 )
-from podwire.emulator.apimachinery.status import StatusError
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.client.meta import format_time
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0

@@ -13,9 +13,11 @@ from podwire.agents.apiserver.cache import decode
 from podwire.agents.apiserver.inside import InsideAccess
 from podwire.agents.controllers import ControllersConfig, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,
     DEPLOYMENTS,
     ENDPOINTSLICES,
@@ -24,8 +26,6 @@ from podwire.emulator.kubeclient.resource import (
     PODS,
     SERVICES,
 )
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
 from tests.support.api_servers import TOKEN, api_server
 from tests.support.kube_fakes import FakeKubelet
 from tests.support.waiting import until
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.agents.apiserver.cache import Cache
-    from podwire.emulator.kubeclient.rest import RestClient
+    from podwire.emulator.kube.client.rest import RestClient
 
 # Nobody listens there.
 CONFIG = KubeConfig("https://127.0.0.1:1", token=TOKEN)

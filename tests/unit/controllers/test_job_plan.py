@@ -11,7 +11,7 @@ from podwire.agents.controllers.job.core.counting import FAILURES, FINALIZER
 from podwire.agents.controllers.job.core.indexes import INDEX, format_indexes, parse_indexes
 from podwire.agents.controllers.job.core.plan import JobPlan, plan_job
 from podwire.agents.controllers.job.core.pods import make_pod
-from podwire.emulator.kubeclient.meta import format_time, uid_of
+from podwire.emulator.kube.client.meta import format_time, uid_of
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0

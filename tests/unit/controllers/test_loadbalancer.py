@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.controllers.loadbalancer.core import addresses_of, plan_address
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
-from podwire.emulator.addr import Prefix
+from podwire.emulator.net.addr import Prefix
 
 Object = dict[str, Any]
 POOL = Prefix.parse("172.17.7.128/29")

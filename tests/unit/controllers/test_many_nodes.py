@@ -9,9 +9,9 @@ from typing import Any
 
 from podwire.agents.controllers.config import NodeTimings
 from podwire.agents.controllers.nodelifecycle.loop import LEASE_NAMESPACE, NodeLoop
-from podwire.emulator.kubeclient.informer import Informer
-from podwire.emulator.kubeclient.reflector import Changes
-from podwire.emulator.kubeclient.resource import LEASES, NODES, PODS
+from podwire.emulator.kube.client.informer import Informer
+from podwire.emulator.kube.client.reflector import Changes
+from podwire.emulator.kube.client.resource import LEASES, NODES, PODS
 from tests.support.operations import executed_lines
 
 

@@ -10,12 +10,12 @@ import pytest
 from podwire.agents.controllers.shared.core.backends import SeenPods, backends
 from podwire.agents.controllers.shared.pace import FEW, MAX_REST_S, REST_FACTOR, Pace
 from podwire.agents.controllers.shared.service_pods import ServicePods
-from podwire.emulator.kubeclient.resource import PODS, SERVICES
+from podwire.emulator.kube.client.resource import PODS, SERVICES
 from tests.support.local_informer import Collection
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
 
 class Cluster:

@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from podwire.agents.controllers.endpointslice import loop
 from podwire.agents.controllers.endpointslice.core import slices as core
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Plan
-from podwire.emulator.kubeclient.errors import ApiUnreachableError
-from podwire.emulator.kubeclient.meta import key_of
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.kube.client.meta import key_of
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
 from tests.support.effort import examples
 from tests.support.local_informer import Collection
 from tests.support.operations import executed_lines

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from podwire.agents.controllers.namespace.loop import NamespaceLoop
-from podwire.emulator.kubeclient.errors import ApiUnreachableError
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.kube.client.resource import PODS
 
 
 class Client:

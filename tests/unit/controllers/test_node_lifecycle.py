@@ -24,7 +24,7 @@ from podwire.agents.controllers.nodelifecycle.core import (
 from podwire.agents.controllers.shared.core.actions import Delete, Emit, Patch, Plan
 from podwire.agents.controllers.shared.core.expectations import EXPECTATION_TIMEOUT_S, Expectations
 from podwire.agents.controllers.tainteviction.core import eviction_delay
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, PODS, REPLICASETS
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS, REPLICASETS
 
 Object = dict[str, Any]
 NOW = 1_700_000_000.0

@@ -9,8 +9,8 @@ import pytest
 from podwire.agents.controllers.ephemeralvolume.core import plan_claims
 from podwire.agents.controllers.shared.core.actions import Create, Emit, Patch
 from podwire.agents.controllers.shared.core.protection import plan_protection
-from podwire.emulator.kubeclient.podclaims import uses_claim
-from podwire.emulator.kubeclient.resource import PERSISTENTVOLUMECLAIMS
+from podwire.emulator.kube.client.podclaims import uses_claim
+from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS
 
 Object = dict[str, Any]
 TEMPLATE: Object = {"metadata": {"labels": {"a": "b"}}, "spec": {"accessModes": ["ReadWriteOnce"]}}

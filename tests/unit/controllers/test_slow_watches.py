@@ -8,10 +8,10 @@ import random
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers import ControllersConfig, run_controllers
-from podwire.emulator.kubeclient import RestClient
-from podwire.emulator.kubeclient.resource import EVENTS, JOBS, NODES, PODS
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client import RestClient
+from podwire.emulator.kube.client.resource import EVENTS, JOBS, NODES, PODS
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until
 

@@ -15,12 +15,23 @@ from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.table import CONTROLLERS, load
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient import RestClient
-from podwire.emulator.kubeclient.meta import annotations_of, name_of, namespace_of, object_reference
-from podwire.emulator.kubeclient.resource import EVENTS, NAMESPACES, PODS, SERVICEACCOUNTS, SERVICES
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client import RestClient
+from podwire.emulator.kube.client.meta import (
+    annotations_of,
+    name_of,
+    namespace_of,
+    object_reference,
+)
+from podwire.emulator.kube.client.resource import (
+    EVENTS,
+    NAMESPACES,
+    PODS,
+    SERVICEACCOUNTS,
+    SERVICES,
+)
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until
 

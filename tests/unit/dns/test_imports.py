@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import dns.message
 import pytest
 
-from podwire.emulator.dns.core import corefile
-from podwire.emulator.dns.core.corefile import CorefileError, parse_corefile
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.userland.dns.core import corefile
+from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile
+from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.image_pods import in_virtual_time
 
 if TYPE_CHECKING:

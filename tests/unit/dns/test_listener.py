@@ -8,16 +8,16 @@ import dns.message
 import dns.rcode
 import pytest
 
-from podwire.emulator.dns.core.message import Client
-from podwire.emulator.dns.listener import DnsListener
+from podwire.emulator.userland.dns.core.message import Client
+from podwire.emulator.userland.dns.listener import DnsListener
 from tests.support.dns_server import KUBERNETES, NameServer
 from tests.support.image_pods import in_virtual_time
 
 if TYPE_CHECKING:
     import asyncio
 
-    from podwire.emulator.runtime.clock import Clock
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.aio.stack import StackNetwork
     from tests.support.image_pods import ImagePods
 
 WEB = "web.default.svc.cluster.local"

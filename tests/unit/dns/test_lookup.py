@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING
 import dns.rcode
 import pytest
 
-from podwire.emulator.dns.core.lookup import LookupFailedError, addresses
-from podwire.emulator.dns.core.message import Record, Reply
-from podwire.emulator.dns.core.rdata import A, address
-from podwire.emulator.dns.core.resolv_conf import parse_resolv_conf
+from podwire.emulator.userland.dns.core.lookup import LookupFailedError, addresses
+from podwire.emulator.userland.dns.core.message import Record, Reply
+from podwire.emulator.userland.dns.core.rdata import A, address
+from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.dns.core.lookup import Round
+    from podwire.emulator.userland.dns.core.lookup import Round
 
 POD = """
 search default.svc.cluster.local svc.cluster.local cluster.local

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.dns.core.message import (
+from podwire.emulator.userland.dns.core.message import (
     Client,
     NoReplyError,
     Record,
@@ -19,7 +19,7 @@ from podwire.emulator.dns.core.message import (
     encode_reply,
     parse_query,
 )
-from podwire.emulator.dns.core.rdata import address
+from podwire.emulator.userland.dns.core.rdata import address
 
 UDP = Client("10.244.1.9", 40000, "udp")
 TCP = UDP._replace(protocol="tcp")

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING
 import dns.rcode
 import pytest
 
-from podwire.emulator.dns.core.corefile import CorefileError
-from podwire.emulator.dns.core.message import Record, Reply
-from podwire.emulator.dns.core.rdata import address
+from podwire.emulator.userland.dns.core.corefile import CorefileError
+from podwire.emulator.userland.dns.core.message import Record, Reply
+from podwire.emulator.userland.dns.core.rdata import address
 from tests.support.dns_server import NameServer
 
 if TYPE_CHECKING:
-    from podwire.emulator.dns.core.message import Exchange
+    from podwire.emulator.userland.dns.core.message import Exchange
 
 KUBERNETES = "kubernetes cluster.local {\n ttl 30\n}\n"
 

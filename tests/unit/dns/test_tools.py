@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.dns.listener import DnsListener
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.shell.commands.table import image_commands
-from podwire.emulator.shell.context import Buffer
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.dns.listener import DnsListener
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.commands.table import image_commands
+from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.dns_server import NameServer
 from tests.support.shells import place
 

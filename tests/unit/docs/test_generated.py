@@ -13,7 +13,7 @@ from docs.tools.generate import generated
 from podwire import Cluster, SyncCluster
 from podwire.agents import networks
 from podwire.emulator.cli.main import VERBS, complete_parser
-from podwire.emulator.cluster.schema import cluster_schema
+from podwire.emulator.cluster.spec.schema import cluster_schema
 
 pytestmark = pytest.mark.slow
 

@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.core import errors
 from podwire.etcd.core.auth import AuthInfo

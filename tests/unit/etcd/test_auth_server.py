@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdAccess, EtcdClient, EtcdError
 from podwire.etcd.core import errors
 from podwire.etcd.core.auth_check import NO_AUTH_CALLS, CallCheck

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.core import backup, bbolt
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.errors import CorruptionError

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.net.sim.loop import SimLoop
 from podwire.etcd.client.transport import (
     ONE_ENDPOINT,
     SEVERAL_ENDPOINTS,

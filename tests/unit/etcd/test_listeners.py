@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import aiohttp
 import pytest
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import ListenAddress
 from tests.support.etcd_servers import disk_etcd, memory_etcd

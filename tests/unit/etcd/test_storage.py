@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.errors import CorruptionError

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.server.selfcert import RENEW_BEFORE, self_signed
 from tests.support.etcd_servers import memory_etcd

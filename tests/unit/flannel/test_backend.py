@@ -16,8 +16,8 @@ from podwire.agents.flannel.core.backend import (
 from podwire.agents.flannel.core.config import BackendConfig
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
-from podwire.emulator.addr import Prefix, parse_ip, parse_mac
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 
 IFACE = ExternalInterface("eth0", parse_ip("172.17.4.201"), Prefix.parse("172.17.4.0/24"), 1500)
 OWN = Prefix.parse("10.2.59.0/24")

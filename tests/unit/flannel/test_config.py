@@ -7,7 +7,7 @@ import json
 import pytest
 
 from podwire.agents.flannel.core.config import ConfigError, parse_network_config
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 
 def shape(document: str, profile: str = "modern") -> tuple[str, str, int]:

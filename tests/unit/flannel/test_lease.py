@@ -21,8 +21,8 @@ from podwire.agents.flannel.core.lease import (
 from podwire.agents.flannel.core.leaser import Create, Reuse, SubnetLeaser
 from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
-from podwire.emulator.addr import Prefix, parse_ip, parse_mac
-from podwire.emulator.errors import ExhaustedError, WireError
+from podwire.emulator.base.errors import ExhaustedError, WireError
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 
 MAC = parse_mac("c6:d2:32:6f:8f:44")
 CONFIG = parse_network_config(b'{"Network":"10.3.0.0/16","Backend":{"Type":"vxlan"}}')

@@ -8,7 +8,7 @@ from typing import Any
 
 from podwire.agents.flannel.core.lease import LeaseAttrs, format_value
 from podwire.agents.flannel.registry import LeaseRegistry
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.base.clock import real_clock
 
 
 def stored(subnet: str, public_ip: int, revision: int) -> SimpleNamespace:

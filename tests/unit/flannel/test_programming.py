@@ -16,8 +16,8 @@ from podwire.agents.flannel.core.rules import masquerade_rules
 from podwire.agents.flannel.core.view import LeaseView
 from podwire.agents.flannel.netlink import FlannelKernel
 from podwire.agents.flannel.programming import LeaseProgrammer
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.kernel import Kernel
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.operations import executed_lines
 
 NETWORK = parse_network_config(

@@ -11,7 +11,7 @@ from podwire.agents.gossip.core.keyring import KeyRing
 from podwire.agents.gossip.core.messages import Ack, User, emit_message
 from podwire.agents.gossip.core.packets import emit_packet, parse_packet
 from podwire.agents.gossip.core.streams import StreamReader, emit_stream
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 OLD, NEW = b"o" * 32, b"n" * 16
 ACK = Ack(7, b"coordinate")

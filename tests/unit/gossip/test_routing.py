@@ -15,7 +15,7 @@ from podwire.agents.gossip.core.routing import PodRoute, PodRoutes
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
 from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets
 from podwire.agents.gossip.core.tags import NodeTags, emit_tags, parse_tags
-from podwire.emulator.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

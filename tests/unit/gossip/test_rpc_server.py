@@ -11,8 +11,8 @@ import pytest
 
 from podwire.agents.gossip.core.events import UserEventReceived
 from podwire.agents.gossip.rpc_server import MAX_UNREAD, RpcServer
-from podwire.emulator.runtime.clock import Clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import Clock
+from podwire.emulator.base.role import RoleEnv
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.serf.rpc import RpcSession

@@ -13,8 +13,8 @@ from podwire.agents.gossip.core.settings import PROFILES
 from podwire.agents.gossip.network import Gossip
 from podwire.agents.gossip.parts.go_flags import FlagError, parse_flags
 from podwire.agents.gossip.parts.keys import KeyFile, generated_key
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,19 +9,27 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.images.agnhost.core.close_wait import ClientOptions, read_options
-from podwire.emulator.images.agnhost.core.command_line import (
+from podwire.emulator.userland.images.agnhost.core.close_wait import ClientOptions, read_options
+from podwire.emulator.userland.images.agnhost.core.command_line import (
     CommandLineError,
     Flag,
     parse,
 )
-from podwire.emulator.images.agnhost.core.go_text import join_host_port, split_host_port
-from podwire.emulator.images.agnhost.core.grpc_health import HealthConnection
-from podwire.emulator.images.agnhost.core.guest_store import MAX_KEYS, GuestStore, GuestStoreError
-from podwire.emulator.images.agnhost.core.netexec import Dial, RequestError, datagram_answer
-from podwire.emulator.images.agnhost.core.peers import MAX_LOG, PeerState, endpoint_urls
-from podwire.emulator.images.agnhost.core.subcommands import NOT_BUILT
-from podwire.emulator.images.agnhost.program import SUBCOMMANDS
+from podwire.emulator.userland.images.agnhost.core.go_text import join_host_port, split_host_port
+from podwire.emulator.userland.images.agnhost.core.grpc_health import HealthConnection
+from podwire.emulator.userland.images.agnhost.core.guest_store import (
+    MAX_KEYS,
+    GuestStore,
+    GuestStoreError,
+)
+from podwire.emulator.userland.images.agnhost.core.netexec import (
+    Dial,
+    RequestError,
+    datagram_answer,
+)
+from podwire.emulator.userland.images.agnhost.core.peers import MAX_LOG, PeerState, endpoint_urls
+from podwire.emulator.userland.images.agnhost.core.subcommands import NOT_BUILT
+from podwire.emulator.userland.images.agnhost.program import SUBCOMMANDS
 from podwire.etcd.core import grpc
 from podwire.etcd.core.errors import Code
 from podwire.etcd.core.http2.connection import DataReceived, HeadersReceived, Http2Connection

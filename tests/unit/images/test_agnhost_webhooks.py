@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.images.agnhost.core.webhooks import convert, rules
+from podwire.emulator.userland.images.agnhost.core.webhooks import convert, rules
 
 RULES = rules("side:1")
 MARK = "webhook-e2e-test"

@@ -7,10 +7,10 @@ import logging
 import random
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.config import KubeConfig
-from podwire.emulator.kubeclient.resource import SERVICES
-from podwire.emulator.kubeclient.rest import RestClient
-from podwire.emulator.workloads.cluster_watches import ClusterWatches
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import SERVICES
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
 from tests.support.kubelet_world import FakeApi
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.workloads.registry import ImageNotFoundError
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 from tests.support.image_pods import ImagePods, in_virtual_time
 from tests.support.small_redis import SmallRedis
 

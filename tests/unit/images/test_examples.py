@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import aiohttp
 
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.runtime.stack_http import StackConnector
+from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.userland.images.table import default_registry
 from tests.support.image_pods import in_virtual_time
 
 if TYPE_CHECKING:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.images.table import IMAGES, default_registry
-from podwire.emulator.nginx.pages import error_body, page_time, welcome_page
-from podwire.emulator.workloads.image import Reference, familiar, names_image
-from podwire.emulator.workloads.registry import ImageNotFoundError
-from podwire.emulator.workloads.web_site import log_time
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.images.table import IMAGES, default_registry
+from podwire.emulator.userland.nginx.pages import error_body, page_time, welcome_page
+from podwire.emulator.userland.workloads.image import Reference, familiar, names_image
+from podwire.emulator.userland.workloads.registry import ImageNotFoundError
+from podwire.emulator.userland.workloads.web_site import log_time
 
 
 @pytest.mark.parametrize(

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.images import table
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.workloads.registry import ImageNotFoundError
+from podwire.emulator.userland.images import table
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 from tests.support.kubelet_world import World, node
 
 if TYPE_CHECKING:
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
 FORTUNE = """
 from aiohttp import web
 
-from podwire.emulator.shell.context import Command
-from podwire.emulator.workloads.httpd import serve_until_stopped
-from podwire.emulator.workloads.image import ETC_FILES, Image
+from podwire.emulator.userland.shell.context import Command
+from podwire.emulator.userland.workloads.httpd import serve_until_stopped
+from podwire.emulator.userland.workloads.image import ETC_FILES, Image
 
 
 async def fortune(ctx):
@@ -78,7 +78,7 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Install
 
 def image_named(*names: str) -> str:
     return f"""
-        from podwire.emulator.workloads.image import Image
+        from podwire.emulator.userland.workloads.image import Image
         IMAGE = Image(names={names!r}, size_bytes=1, cmd=("x",))
     """
 
@@ -175,7 +175,7 @@ def test_an_image_that_is_described_wrongly_cannot_be_pulled(
     install: Install, fields: str, cause: str
 ) -> None:
     code = f"""
-        from podwire.emulator.workloads.image import Image
+        from podwire.emulator.userland.workloads.image import Image
         IMAGE = Image({fields}, size_bytes=1)
     """
     install("acme-x", {"x": "acme_x:IMAGE"}, acme_x=code)
@@ -187,7 +187,7 @@ async def test_a_program_that_exits_ends_its_container_alone(
 ) -> None:
     code = """
         import sys
-        from podwire.emulator.workloads.image import Image
+        from podwire.emulator.userland.workloads.image import Image
 
         async def leave(ctx):
             sys.exit(3)

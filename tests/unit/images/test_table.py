@@ -5,9 +5,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from podwire.emulator import images
-from podwire.emulator.images import table
-from podwire.emulator.images.table import IMAGES, default_registry
+from podwire.emulator.userland import images
+from podwire.emulator.userland.images import table
+from podwire.emulator.userland.images.table import IMAGES, default_registry
 from tests.support.examples import example_of
 from tests.support.kubelet_world import node
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from podwire.emulator.workloads.image import Image
+    from podwire.emulator.userland.workloads.image import Image
 
 
 async def test_the_example_of_the_table_runs_in_a_pod(

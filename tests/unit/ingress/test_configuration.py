@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.ingress.core.rules import (
+from podwire.emulator.kube.client.store import Store
+from podwire.emulator.userland.ingress.core.rules import (
     BY_SERVICE,
     Known,
     is_ours,
@@ -17,14 +18,13 @@ from podwire.emulator.ingress.core.rules import (
     status_addresses,
     watches_without_class,
 )
-from podwire.emulator.ingress.core.template import FAKE_CERTIFICATE, configuration
-from podwire.emulator.kubeclient.store import Store
-from podwire.emulator.nginx.core.build import load
-from podwire.emulator.nginx.image_files import DEFAULT_FILES
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.userland.ingress.core.template import FAKE_CERTIFICATE, configuration
+from podwire.emulator.userland.nginx.core.build import load
+from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.shell.files import MemoryFiles
 
 if TYPE_CHECKING:
-    from podwire.emulator.nginx.core.config import Config
+    from podwire.emulator.userland.nginx.core.config import Config
 
 Object = dict[str, Any]
 NGINX = "k8s.io/ingress-nginx"

@@ -14,8 +14,9 @@ import pytest
 
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.kubelet.config import KubeletConfig
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient import (
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client import (
     ApiError,
     ApiUnreachableError,
     BackoffPolicy,
@@ -24,10 +25,9 @@ from podwire.emulator.kubeclient import (
     KubeConfig,
     RestClient,
 )
-from podwire.emulator.kubeclient.backoff import Backoff
-from podwire.emulator.kubeclient.reflector import Reflector
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, EVENTS, NODES, PODS, SERVICES
-from podwire.emulator.runtime.clock import real_clock
+from podwire.emulator.kube.client.backoff import Backoff
+from podwire.emulator.kube.client.reflector import Reflector
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, EVENTS, NODES, PODS, SERVICES
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until
 

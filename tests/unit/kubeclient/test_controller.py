@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.kubeclient.controller import Controller
-from podwire.emulator.kubeclient.errors import ApiError
+from podwire.emulator.kube.client.controller import Controller
+from podwire.emulator.kube.client.errors import ApiError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.kubeclient.discovery import AGGREGATED, Discovered, ServedResource, discover
-from podwire.emulator.kubeclient.resource import Resource
-from podwire.emulator.kubeclient.rest import RawResponse
+from podwire.emulator.kube.client.discovery import AGGREGATED, Discovered, ServedResource, discover
+from podwire.emulator.kube.client.resource import Resource
+from podwire.emulator.kube.client.rest import RawResponse
 
 PODS = ServedResource(Resource("", "v1", "pods", "Pod", True), frozenset(("get", "list")))
 JOBS = ServedResource(Resource("batch", "v1", "jobs", "Job", True), frozenset(("list",)))

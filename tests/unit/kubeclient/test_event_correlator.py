@@ -6,7 +6,7 @@ at once, then one in five minutes.
 
 from __future__ import annotations
 
-from podwire.emulator.kubeclient.event_correlator import MAX_CACHED, EventCorrelator, EventKey
+from podwire.emulator.kube.client.event_correlator import MAX_CACHED, EventCorrelator, EventKey
 
 WEB = EventKey(
     *("kubelet", "node-0", "default", "Pod", "web", "uid-1", ""),

@@ -7,8 +7,8 @@ import logging
 
 import pytest
 
-from podwire.emulator.kubeclient import ApiError, Controller, QueueShutDownError, WorkQueue
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.kube.client import ApiError, Controller, QueueShutDownError, WorkQueue
+from podwire.emulator.net.sim.world import World, simulate
 
 
 async def test_a_key_waits_only_once() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.shell.commands.kubectl.core.applying import (
+from podwire.emulator.userland.shell.commands.kubectl.core.applying import (
     is_same,
     last_applied,
     patch,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.commands.kubectl.core.arguments import Option, parse
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option, parse
 
 OPTIONS = {
     "namespace": Option("n"),

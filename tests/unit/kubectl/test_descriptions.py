@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.shell.commands.kubectl.core.describe.table import describe
-from podwire.emulator.shell.commands.kubectl.core.describe.text import Related
-from podwire.emulator.shell.commands.kubectl.core.release import RELEASES
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
+from podwire.emulator.userland.shell.commands.kubectl.core.release import RELEASES
 
 TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 # The blanks that end some lines are written as "_".

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.commands.kubectl.core import jsonpath
-from podwire.emulator.shell.commands.kubectl.core.documents import exported, to_json, to_yaml
-from podwire.emulator.shell.commands.kubectl.core.release import RELEASES
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.core import jsonpath
+from podwire.emulator.userland.shell.commands.kubectl.core.documents import (
+    exported,
+    to_json,
+    to_yaml,
+)
+from podwire.emulator.userland.shell.commands.kubectl.core.release import RELEASES
 
 PODS = {
     "kind": "List",

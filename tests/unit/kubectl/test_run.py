@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.commands.kubectl.core import made
-from podwire.emulator.shell.commands.kubectl.core.arguments import parse
-from podwire.emulator.shell.commands.kubectl.verbs.run import VERB
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.core import made
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import parse
+from podwire.emulator.userland.shell.commands.kubectl.verbs.run import VERB
 
 
 @pytest.mark.parametrize(

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from podwire.emulator.apimachinery.oldcolumns import short_duration
-from podwire.emulator.shell.commands.kubectl.core import tables
-from podwire.emulator.shell.commands.kubectl.core.release import RELEASES
-from podwire.emulator.shell.commands.kubectl.core.tabwriter import TabWriter
+from podwire.emulator.kube.apimachinery.oldcolumns import short_duration
+from podwire.emulator.userland.shell.commands.kubectl.core import tables
+from podwire.emulator.userland.shell.commands.kubectl.core.release import RELEASES
+from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import TabWriter
 
 NOW = 1_534_864_788.0
 CREATED = "2018-08-21T14:47:48Z"  # 1,920 s before NOW

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.shell.commands.kubectl import kubectl
-from podwire.emulator.shell.commands.kubectl.core.arguments import parse
-from podwire.emulator.shell.commands.kubectl.core.unused import NOT_EMULATED, unused_flags
-from podwire.emulator.shell.commands.kubectl.verbs import table
+from podwire.emulator.userland.shell.commands.kubectl import kubectl
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import parse
+from podwire.emulator.userland.shell.commands.kubectl.core.unused import NOT_EMULATED, unused_flags
+from podwire.emulator.userland.shell.commands.kubectl.verbs import table
 
 
 def test_every_declared_flag_is_named_outside_its_declaration() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from podwire.agents.kubelet.container import MAX_MISSED_BYTES, Broadcast
-from podwire.emulator.shell.context import Buffer
+from podwire.emulator.userland.shell.context import Buffer
 
 
 def test_the_line_with_the_prompt_is_drawn_again_on_a_terminal() -> None:

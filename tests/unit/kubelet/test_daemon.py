@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
+from podwire.agents.kubelet.api.exec_stream import _Input
 from podwire.agents.kubelet.core import record
-from podwire.agents.kubelet.exec_stream import _Input
-from podwire.emulator.shell.context import PIPE_BYTES, Command, Pipe, ShellContext
-from podwire.emulator.shell.http import Exchange
+from podwire.emulator.userland.shell.context import PIPE_BYTES, Command, Pipe, ShellContext
+from podwire.emulator.userland.shell.http import Exchange
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -483,7 +483,7 @@ async def test_a_command_that_breaks_ends_itself_only(
         raise RuntimeError("unforeseen")
 
     command = Command(breaks, usage="breaks")
-    monkeypatch.setattr("podwire.emulator.shell.commands.system.which.COMMAND", command)
+    monkeypatch.setattr("podwire.emulator.userland.shell.commands.system.which.COMMAND", command)
     probe = {"exec": {"command": ["which"]}, "periodSeconds": 0.05, "failureThreshold": 1000}
     async with node(tmp_path) as world:
         world.create("web", NGINX | {"livenessProbe": probe})

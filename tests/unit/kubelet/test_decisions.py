@@ -26,7 +26,7 @@ from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.spec import PodSpec, ProbeSpec
 from podwire.agents.kubelet.core.status import build_status, pod_phase, qos_class
 from podwire.agents.kubelet.core.volumes import VolumeError, build_volumes
-from podwire.emulator.kubeclient.config import KubeConfig
+from podwire.emulator.kube.client.config import KubeConfig
 
 CONFIG = KubeletConfig(
     node_name="node-0",

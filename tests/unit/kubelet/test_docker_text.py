@@ -7,8 +7,8 @@ import pytest
 from podwire.agents.kubelet.docker.core import listing
 from podwire.agents.kubelet.docker.core.inspection import document
 from podwire.agents.kubelet.docker.core.record import DockerContainer, docker_name, find
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.gotemplate import render
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.gotemplate import render
 
 NOW = 1_491_500_000.0
 FRONTEND = DockerContainer(

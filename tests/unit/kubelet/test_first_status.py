@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from podwire.agents.kubelet.status_sender import FirstStatuses
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.net.sim.world import World, simulate
 
 
 async def pods_that_tell(answer_s: float, start_s: float) -> int:

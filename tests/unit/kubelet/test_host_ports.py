@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.kubelet.core.actions import compute_actions
 from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.spec import PodSpec
-from podwire.emulator.shell.http import Exchange
+from podwire.emulator.userland.shell.http import Exchange
 from tests.support.kubelet_world import NGINX, World, node
 
 if TYPE_CHECKING:

@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING
 from podwire.agents.kubelet import real_containers
 from podwire.agents.kubelet.real_containers import RealContainers
 from podwire.agents.kubelet.volume_folders import folder_of
-from podwire.emulator.oci.store import ImageStore
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.host.oci.store import ImageStore
+from podwire.emulator.userland.shell.files import MemoryFiles
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     import pytest
 
-    from podwire.emulator.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import Twins
 
 
 def containers(folder: Path) -> RealContainers:

@@ -6,7 +6,7 @@ import asyncio
 import time
 
 from podwire.agents.kubelet.core.stats import Program, Rates, summary
-from podwire.emulator.runtime.usage import Usage, count_tasks
+from podwire.emulator.base.usage import Usage, count_tasks
 
 BURST_S = 0.05
 

@@ -13,14 +13,14 @@ from podwire.agents.kubeproxy import daemon
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
 from podwire.agents.kubeproxy.proxier import Proxier
-from podwire.emulator.addr import Prefix
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
-from podwire.emulator.netstack.hooks import AddressType
-from podwire.emulator.netstack.netfilter import Netfilter, run_iptables
-from podwire.emulator.netstack.netfilter.nftables.command import run_nft
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.hooks import AddressType
+from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables
+from podwire.emulator.net.stack.netfilter.nftables.command import run_nft
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until
 

@@ -10,10 +10,10 @@ from typing import Any
 
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, read_service
 from podwire.agents.kubeproxy.health import HEALTHZ_PORT, METRICS_PORT, HealthServers
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.shell.http import Exchange
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.shell.http import Exchange
 from tests.support.kernel_timers import KernelTimers
 
 SERVICE: dict[str, Any] = {

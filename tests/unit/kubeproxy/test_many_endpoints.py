@@ -14,14 +14,14 @@ from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, Service
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.core.writer import CHANGES_PER_TEXT, MANY_ENDPOINTS
 from podwire.agents.kubeproxy.iptables import IptablesProxier
-from podwire.emulator.addr import Prefix, format_ip
-from podwire.emulator.netstack.hooks import Hook
-from podwire.emulator.netstack.netfilter import run_iptables
-from podwire.emulator.netstack.netfilter.netfilter import Netfilter
-from podwire.emulator.netstack.netfilter.walk import compile_chain
-from podwire.emulator.netstack.packet import Packet
-from podwire.emulator.wire import ipv4
-from podwire.emulator.wire.tcp import SYN, Tcp
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.stack.netfilter import run_iptables
+from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
+from podwire.emulator.net.stack.netfilter.walk import compile_chain
+from podwire.emulator.net.stack.packet import Packet
+from podwire.emulator.net.wire import ipv4
+from podwire.emulator.net.wire.tcp import SYN, Tcp
 from tests.support.effort import examples
 from tests.support.kubeproxy_node import View
 from tests.support.operations import executed_lines

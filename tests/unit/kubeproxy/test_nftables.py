@@ -10,8 +10,8 @@ import pytest
 
 from podwire.agents.kubeproxy.core.model import Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.nftables import chain_name
-from podwire.emulator.addr import Prefix
-from podwire.emulator.netstack.netfilter.nftables.command import run_nft
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.netfilter.nftables.command import run_nft
 from tests.support.kubeproxy_node import CLIENT, LOCAL_POD, NODE, POD, REMOTE_POD, Node
 
 NFTABLES = dataclasses.replace(NODE, mode="nftables")

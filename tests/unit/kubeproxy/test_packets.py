@@ -13,8 +13,8 @@ import pytest
 
 from podwire.agents.kubeproxy.core.model import Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
-from podwire.emulator.addr import Prefix
-from podwire.emulator.netstack.netfilter import ERA_2017, run_iptables
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.netfilter import ERA_2017, run_iptables
 from tests.support.kubeproxy_node import (
     CLIENT,
     LOCAL_POD,

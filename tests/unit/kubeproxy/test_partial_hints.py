@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, NODES, SERVICES
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.netfilter import run_iptables
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.netfilter import run_iptables
 from tests.support.kube_fakes import FakeApi
 from tests.support.kubeproxy_node import NODE
 from tests.support.waiting import until

@@ -12,7 +12,7 @@ from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
 from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Key, read_service, read_slices
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, Ruleset, missing_jumps
-from podwire.emulator.addr import Prefix
+from podwire.emulator.net.addr import Prefix
 
 GOLDEN = Path(__file__).parent / "golden"
 NODE = NodeConfig("node-a", "192.168.0.2", Prefix.parse("10.0.0.0/8"), random_fully=False)

@@ -9,15 +9,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.linux.cable import Cable
-from podwire.emulator.linux.core.frames import HEADER, PLAIN, START, ethernet_header
-from podwire.emulator.linux.core.interface import interface_of
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.packet import UDP
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.host.linux.cable import Cable
+from podwire.emulator.host.linux.core.frames import HEADER, PLAIN, START, ethernet_header
+from podwire.emulator.host.linux.core.interface import interface_of
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.packet import UDP
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

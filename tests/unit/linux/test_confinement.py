@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.linux.core.capabilities import capabilities
-from podwire.emulator.linux.core.subordinate_ids import Range, largest_range
-from podwire.emulator.linux.core.system_calls import (
+from podwire.emulator.host.linux.core.capabilities import capabilities
+from podwire.emulator.host.linux.core.subordinate_ids import Range, largest_range
+from podwire.emulator.host.linux.core.system_calls import (
     ALLOW,
     ARCH,
     AUDIT_ARCHES,
@@ -23,7 +23,7 @@ from podwire.emulator.linux.core.system_calls import (
     X32,
     filter_of,
 )
-from podwire.emulator.linux.core.users import User, find_user
+from podwire.emulator.host.linux.core.users import User, find_user
 
 PASSWD = "root:x:0:0:root:/root:/bin/sh\nbroken\nweb:x:999:998::/srv:/bin/sh\n"
 GROUP = "root:x:0:\nstaff:x:50:web\n"

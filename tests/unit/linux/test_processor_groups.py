@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.linux.processor_groups import REST, ProcessorGroups, delegated_group
+from podwire.emulator.host.linux.processor_groups import REST, ProcessorGroups, delegated_group
 
 if TYPE_CHECKING:
     from pathlib import Path

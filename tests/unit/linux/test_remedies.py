@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.linux.core.remedies import Machine, explain
+from podwire.emulator.host.linux.core.remedies import Machine, explain
 
 
 @pytest.mark.parametrize(

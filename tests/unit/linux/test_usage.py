@@ -6,7 +6,7 @@ import mmap
 import os
 import time
 
-from podwire.emulator.linux.usage import need_more_than, used_by
+from podwire.emulator.host.linux.usage import need_more_than, used_by
 
 # More than what the interpreter gives back or takes meanwhile.
 MUCH = 64 << 20

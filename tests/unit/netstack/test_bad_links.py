@@ -8,17 +8,17 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.node.core.cuts import Cut, impairment_between, pod_faults
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.devices.cables import Cables
-from podwire.emulator.netstack.devices.impairment import MAX_WAITING, ImpairedLink, Impairment
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.sock.ping import ECHO_REPLY
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.devices.cables import Cables
+from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedLink, Impairment
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.sock.ping import ECHO_REPLY
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 from tests.support.joined_kernels import Segment
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 A, B, C = "10.2.1.2", "10.2.2.2", "10.2.2.3"
 SERVICE = "10.3.0.9"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.netstack.netfilter.conntrack.command import run_conntrack
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import ethernet, icmpv4, ipv4, udp, vxlan
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, udp, vxlan
 from tests.support.joined_kernels import Segment
 from tests.support.tcp_transfers import connected, transfer
 

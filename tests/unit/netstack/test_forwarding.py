@@ -6,12 +6,12 @@ import errno
 
 import pytest
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.wire import icmpv4, ipv4, udp
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import icmpv4, ipv4, udp
 from tests.support.joined_kernels import Segment
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import random
 
-from podwire.emulator.netstack.devices.impairment import Impairment
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.netstack.sock.tcp_receive import MAX_RECEIVE_BUFFER, RECEIVE_BUFFER
+from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp_receive import MAX_RECEIVE_BUFFER, RECEIVE_BUFFER
 from tests.support.joined_kernels import Segment
 
 DELAY_S = 0.05

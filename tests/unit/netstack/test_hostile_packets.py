@@ -6,18 +6,18 @@ import random
 
 import pytest
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip import reassembly
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.ip.neigh import MAX_ENTRIES
-from podwire.emulator.netstack.ip.reassembly import MAX_PIECES
-from podwire.emulator.netstack.netfilter.conntrack.table import EARLY_DROP_RANGE
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.netstack.timers import MAX_CANCELLED, Timers
-from podwire.emulator.wire import ethernet, ipv4, tcp, udp, vxlan
-from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.ip import reassembly
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.ip.neigh import MAX_ENTRIES
+from podwire.emulator.net.stack.ip.reassembly import MAX_PIECES
+from podwire.emulator.net.stack.netfilter.conntrack.table import EARLY_DROP_RANGE
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.timers import MAX_CANCELLED, Timers
+from podwire.emulator.net.wire import ethernet, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from tests.support.joined_kernels import Segment
 from tests.support.tcp_transfers import connected, transfer
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import NextHop, Route, RouteType, path_hash
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.show.route import render_ip_route
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.wire import ipv4, udp
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType, path_hash
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.show.route import render_ip_route
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import ipv4, udp
 from tests.support.calico_kernels import CalicoSegment
 
 

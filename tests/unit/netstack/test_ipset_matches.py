@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.netfilter.sets import sets as ipset
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.wire import ipv4, udp
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.netfilter.sets import sets as ipset
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.wire import ipv4, udp
 from tests.support.calico_kernels import CalicoSegment
 
 

@@ -6,15 +6,15 @@ import random
 
 import pytest
 
-from podwire.emulator.addr import BROADCAST_MAC, format_ip, parse_ip
-from podwire.emulator.netstack.devices.impairment import Impairment
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.netstack.ip.neigh import MAX_QUEUE
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.netstack.skb import Skb
-from podwire.emulator.wire.arp import REPLY, REQUEST, Arp
-from podwire.emulator.wire.ethernet import ETHERTYPE_ARP
+from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, parse_ip
+from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.ip.neigh import MAX_QUEUE
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.wire.arp import REPLY, REQUEST, Arp
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP
 from tests.support.joined_kernels import Segment
 
 

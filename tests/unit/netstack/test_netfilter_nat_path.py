@@ -7,14 +7,14 @@ import struct
 
 import pytest
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.flow_cache.log import FlowLog
-from podwire.emulator.netstack.hooks import AddressType, Hook
-from podwire.emulator.netstack.netfilter import Netfilter, run_conntrack, run_iptables
-from podwire.emulator.netstack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY
-from podwire.emulator.netstack.netfilter.conntrack.tcp_states import TcpState
-from podwire.emulator.netstack.packet import Counter, Drop, DropReason, Packet
-from podwire.emulator.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.flow_cache.log import FlowLog
+from podwire.emulator.net.stack.hooks import AddressType, Hook
+from podwire.emulator.net.stack.netfilter import Netfilter, run_conntrack, run_iptables
+from podwire.emulator.net.stack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY
+from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import TcpState
+from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, Packet
+from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 
 SYN, SYNACK, ACK, FIN, RST = 0x02, 0x12, 0x10, 0x11, 0x04
 
@@ -168,7 +168,7 @@ def assert_sums_hold(data: bytes) -> None:
 def ends(result: Packet | Drop) -> tuple[str, int, str, int]:
     assert isinstance(result, Packet), result
     assert_sums_hold(result.data)
-    from podwire.emulator.addr import format_ip
+    from podwire.emulator.net.addr import format_ip
 
     return format_ip(result.src), result.sport, format_ip(result.dst), result.dport
 

@@ -6,11 +6,11 @@ import random
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.flow_cache.log import FlowLog
-from podwire.emulator.netstack.hooks import AddressType, Hook
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.netfilter import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.flow_cache.log import FlowLog
+from podwire.emulator.net.stack.hooks import AddressType, Hook
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.netfilter import (
     ERA_2017,
     Netfilter,
     RestoreError,
@@ -20,8 +20,8 @@ from podwire.emulator.netstack.netfilter import (
     run_iptables_save,
     walk,
 )
-from podwire.emulator.netstack.netfilter.iptables.restore import MAX_CACHED_RULES
-from podwire.emulator.netstack.packet import Drop, Packet
+from podwire.emulator.net.stack.netfilter.iptables.restore import MAX_CACHED_RULES
+from podwire.emulator.net.stack.packet import Drop, Packet
 
 FRONTEND_2017 = """*nat
 :KUBE-SERVICES - [0:0]

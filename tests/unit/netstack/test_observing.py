@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.netstack.trace import TraceFilter
-from podwire.emulator.wire import pcapng
-from podwire.emulator.wire.describe import describe_frame
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.trace import TraceFilter
+from podwire.emulator.net.wire import pcapng
+from podwire.emulator.net.wire.describe import describe_frame
 from tests.support.joined_kernels import Segment
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 from tests.support.joined_kernels import Segment
 
 

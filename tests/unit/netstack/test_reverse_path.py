@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 from tests.support.joined_kernels import Segment
 
 OWN, BEHIND_ANOTHER_DEVICE, WITHOUT_ROUTE = "10.2.1.2", "10.2.2.77", "198.51.100.1"

@@ -9,15 +9,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.netfilter.iptables.forms import MAX_FORMS, RuleForms
-from podwire.emulator.netstack.netfilter.iptables.restore import learn_rules
-from podwire.emulator.netstack.netfilter.sets.command import run_ipset
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.netfilter.iptables.forms import MAX_FORMS, RuleForms
+from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
+from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
 from tests.support.operations import executed_lines
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netfilter.netfilter import Netfilter
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 
 CHAINS = ":KUBE-SVC-A - [0:0]\n:KUBE-SEP-B - [0:0]\n:plain - [0:0]\n"
 ADDRESS = st.sampled_from(

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 
-from podwire.emulator.addr import Prefix, parse_ip, parse_mac
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.records import AddrInfo, LinkInfo, NeighInfo, NeighState
-from podwire.emulator.netstack.show.bridge import render_brctl_show, render_bridge_fdb
-from podwire.emulator.netstack.show.ifconfig import render_ifconfig_one
-from podwire.emulator.netstack.show.link import render_ip_addr, render_ip_link
-from podwire.emulator.netstack.show.neigh import render_arp, render_ip_neigh
-from podwire.emulator.netstack.show.route import render_ip_route, render_route_get
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.records import AddrInfo, LinkInfo, NeighInfo, NeighState
+from podwire.emulator.net.stack.show.bridge import render_brctl_show, render_bridge_fdb
+from podwire.emulator.net.stack.show.ifconfig import render_ifconfig_one
+from podwire.emulator.net.stack.show.link import render_ip_addr, render_ip_link
+from podwire.emulator.net.stack.show.neigh import render_arp, render_ip_neigh
+from podwire.emulator.net.stack.show.route import render_ip_route, render_route_get
 from tests.support.joined_kernels import Segment
 
 KUBE_0 = (

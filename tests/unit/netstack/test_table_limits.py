@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.addr import BROADCAST_MAC, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.devices import fdb
-from podwire.emulator.netstack.ip.neigh import MAX_ENTRIES
-from podwire.emulator.netstack.netfilter.iptables.restore import restore
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.netstack.skb import Skb
-from podwire.emulator.netstack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import BROADCAST_MAC, parse_ip
+from podwire.emulator.net.stack.devices import fdb
+from podwire.emulator.net.stack.ip.neigh import MAX_ENTRIES
+from podwire.emulator.net.stack.netfilter.iptables.restore import restore
+from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
 from tests.support.joined_kernels import Segment
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 FIRST = parse_ip("10.128.0.0")
 

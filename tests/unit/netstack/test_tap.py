@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.packet import DropReason
-from podwire.emulator.netstack.show.link import render_ip_link
-from podwire.emulator.wire import ipv4
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.show.link import render_ip_link
+from podwire.emulator.net.wire import ipv4
 from tests.support.joined_kernels import Segment
 
 POD_MAC = bytes.fromhex("020000000007")

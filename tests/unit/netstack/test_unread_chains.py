@@ -6,14 +6,14 @@ import random
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.hooks import Hook
-from podwire.emulator.netstack.netfilter import Netfilter, run_iptables
-from podwire.emulator.netstack.netfilter.rules import RuleSpec
-from podwire.emulator.netstack.netfilter.unread import Branches, LateChain
-from podwire.emulator.netstack.packet import Packet
-from podwire.emulator.wire import ipv4
-from podwire.emulator.wire.tcp import SYN, Tcp
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.hooks import Hook
+from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables
+from podwire.emulator.net.stack.netfilter.rules import RuleSpec
+from podwire.emulator.net.stack.netfilter.unread import Branches, LateChain
+from podwire.emulator.net.stack.packet import Packet
+from podwire.emulator.net.wire import ipv4
+from podwire.emulator.net.wire.tcp import SYN, Tcp
 from tests.support.kubeproxy_node import View
 
 COMMON = "*nat\n:MASQ - [0:0]\n-A MASQ -j MARK --set-xmark 0x4000/0x4000\nCOMMIT\n"

@@ -7,13 +7,13 @@ import random
 
 import pytest
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.show.link import render_ip_link
-from podwire.emulator.netstack.show.route import render_ip_route
-from podwire.emulator.netstack.sock.tcp import Endpoint
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.show.link import render_ip_link
+from podwire.emulator.net.stack.show.route import render_ip_route
+from podwire.emulator.net.stack.sock.tcp import Endpoint
 
 
 @pytest.fixture

@@ -10,14 +10,14 @@ import pytest
 from podwire.agents.networkpolicy.core.policies import Pod, compile_policies
 from podwire.agents.networkpolicy.core.policy_table import PolicyTable
 from podwire.agents.weave.parts.policies import LAYOUT
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.wire import ipv4, tcp, udp
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.wire import ipv4, tcp, udp
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.netns import NetNs
-    from podwire.emulator.netstack.packet import Packet
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.packet import Packet
 
 NAMESPACES = {"shop": {"team": "a"}, "bank": {"team": "b"}}
 # "far" runs on another node.

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.nginx.core import capacity
+from podwire.emulator.userland.nginx.core import capacity
 from tests.support.image_pods import in_virtual_time
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from podwire.emulator.nginx.default_site import DOCUMENT_ROOT, DefaultSite
-from podwire.emulator.workloads import httpd, plain_gets
+from podwire.emulator.userland.nginx.default_site import DOCUMENT_ROOT, DefaultSite
+from podwire.emulator.userland.workloads import httpd, plain_gets
 from tests.support.nginx_answers import Pod
 
 if TYPE_CHECKING:

@@ -10,11 +10,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.nginx.core.build import load
-from podwire.emulator.nginx.core.syntax import ConfigError
-from podwire.emulator.nginx.core.upstream import Peer, Upstream
-from podwire.emulator.nginx.core.uri import escaped, split_target
-from podwire.emulator.shell.files import MemoryFiles
+from podwire.emulator.userland.nginx.core.build import load
+from podwire.emulator.userland.nginx.core.syntax import ConfigError
+from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
+from podwire.emulator.userland.nginx.core.uri import escaped, split_target
+from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.nginx_answers import Pod, request_bytes
 
 if TYPE_CHECKING:

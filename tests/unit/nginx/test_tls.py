@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from podwire.emulator.nginx.programs import Master
-from podwire.emulator.workloads.tls_files import self_signed, tls_context
+from podwire.emulator.userland.nginx.programs import Master
+from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 from tests.support.certificates import names_in, trusting
 from tests.unit.nginx.test_programs import Pod
 

@@ -14,11 +14,11 @@ from podwire.agents.node.core.cuts import (
     impairment_between,
     parse_cuts,
 )
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.devices.impairment import Impairment
-from podwire.emulator.netstack.devices.underlay import Egress
-from podwire.emulator.netstack.devices.wire import Wire
-from podwire.emulator.netstack.packet import Drop, DropReason
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.stack.devices.underlay import Egress
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.packet import Drop, DropReason
 
 MACHINES = ("a", "b", "c", "d", ELSEWHERE)
 

@@ -7,7 +7,7 @@ import gc
 from typing import TYPE_CHECKING
 
 from podwire.agents.node import garbage
-from podwire.emulator.sim.loop import SimLoop
+from podwire.emulator.net.sim.loop import SimLoop
 
 if TYPE_CHECKING:
     import pytest

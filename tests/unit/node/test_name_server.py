@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.node import host_resolver
-from podwire.agents.node.host_resolver import HostResolver
-from podwire.agents.node.name_server import MAX_WAITING, NameServer
-from podwire.emulator.dns.asking import look_up
-from podwire.emulator.dns.exchange import ask
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.kernel_driver import KernelDriver
-from podwire.emulator.runtime.stack import StackNetwork
+from podwire.agents.node.gateway import host_resolver
+from podwire.agents.node.gateway.host_resolver import HostResolver
+from podwire.agents.node.gateway.name_server import MAX_WAITING, NameServer
+from podwire.emulator.net.aio.kernel_driver import KernelDriver
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.dns.asking import look_up
+from podwire.emulator.userland.dns.exchange import ask
 from tests.support.outside_names import HERE, LONG, outside_names
 
 if TYPE_CHECKING:

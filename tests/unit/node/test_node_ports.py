@@ -11,16 +11,16 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from podwire.agents.node import node_ports
-from podwire.agents.node.early_ports import EarlyPorts
-from podwire.agents.node.node_ports import NodePorts
+from podwire.agents.node.gateway import node_ports
+from podwire.agents.node.gateway.early_ports import EarlyPorts
+from podwire.agents.node.gateway.node_ports import NodePorts
 from tests.support.waiting import DEADLINE_S, until
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from podwire.emulator.runtime.stack import StackNetwork
+    from podwire.emulator.net.aio.stack import StackNetwork
 
 HOST = "127.0.0.1"
 

@@ -7,12 +7,12 @@ import logging
 import random
 
 from podwire.agents.node.observe import MAX_CAPTURE_BYTES, Observer
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.control import Call
-from podwire.emulator.runtime.core.control_frames import MAX_FRAME_BYTES
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.control_frames import MAX_FRAME_BYTES
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.sockets.control import Call
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.kernel import Kernel
 
 
 async def test_a_slow_reader_loses_frames_and_never_gets_more_than_a_control_frame_holds() -> None:

@@ -9,12 +9,12 @@ import pytest
 
 from podwire.agents.node.core.cuts import KUBE_PROXY, Cut, format_cuts, heal, parse_cuts
 from podwire.agents.node.program_faults import ProgramFaults
-from podwire.emulator.sim.world import simulate
+from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.sim.world import World
+    from podwire.emulator.net.sim.world import World
 
 DOWN = Cut(("node-1",), program=KUBE_PROXY)
 SLOW = Cut(("node-1",), loss=0, delay_s=2, program=KUBE_PROXY)

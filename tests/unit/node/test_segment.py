@@ -7,12 +7,12 @@ import random
 import pytest
 
 from podwire.agents.node.segment import Segment
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.devices.underlay import Egress, Underlay
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.packet import TCP, UDP
-from podwire.emulator.wire import ipv4, tcp, udp
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.devices.underlay import Egress, Underlay
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.packet import TCP, UDP
+from podwire.emulator.net.wire import ipv4, tcp, udp
 
 NODE, NEIGHBOUR, FAR, GATEWAY, API_SERVER = (
     parse_ip(ip)

@@ -12,7 +12,7 @@ import pytest
 
 from podwire.agents.node import underlay_map
 from podwire.agents.node.underlay_map import PREFIX, UnderlayEntry, UnderlayMap
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import Code, EtcdClient, EtcdError
 from tests.support.etcd_servers import memory_etcd
 from tests.support.waiting import until

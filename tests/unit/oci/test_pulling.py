@@ -13,19 +13,19 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.authority import Authority
-from podwire.emulator.oci.core import registries
-from podwire.emulator.oci.core.documents import ImageError
-from podwire.emulator.oci.pulling import NotFoundError, pull
-from podwire.emulator.oci.store import ImageStore
-from podwire.emulator.workloads.image import Reference
+from podwire.emulator.cluster.state.authority import Authority
+from podwire.emulator.host.oci.core import registries
+from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.pulling import NotFoundError, pull
+from podwire.emulator.host.oci.store import ImageStore
+from podwire.emulator.userland.workloads.image import Reference
 from tests.support.image_archives import entry, image, pack
 from tests.support.image_registry import TOKEN, serve_images
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.oci.core.records import StoredImage
+    from podwire.emulator.host.oci.core.records import StoredImage
     from tests.support.image_registry import Registry
 
 IMAGE = image((pack((entry("a", b"1"),)), pack((entry("b", b"2"),))), {"Cmd": ["/a"]})

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.oci.core.documents import ImageError
-from podwire.emulator.oci.core.hosts import (
+from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.core.hosts import (
     Endpoint,
     certificate_endpoint,
     default_endpoint,
     parse_hosts,
 )
-from podwire.emulator.oci.core.logins import DOCKER_LOGIN, Helper, Login, helper_for, logins_for
-from podwire.emulator.oci.core.registries import Challenge, retry_delay, shares_credentials
+from podwire.emulator.host.oci.core.logins import (
+    DOCKER_LOGIN,
+    Helper,
+    Login,
+    helper_for,
+    logins_for,
+)
+from podwire.emulator.host.oci.core.registries import Challenge, retry_delay, shares_credentials
 
 
 @pytest.mark.parametrize(

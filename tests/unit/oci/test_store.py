@@ -10,17 +10,17 @@ import pytest
 
 from podwire.emulator.cli.kind import images as kind_images
 from podwire.emulator.cli.main import main
-from podwire.emulator.images.table import image_modules
-from podwire.emulator.oci.images import RealImage, RegistryWithStore, real_image
-from podwire.emulator.oci.loading import load
-from podwire.emulator.oci.store import ImageStore
-from podwire.emulator.workloads.image import Reference
+from podwire.emulator.host.oci.images import RealImage, RegistryWithStore, real_image
+from podwire.emulator.host.oci.loading import load
+from podwire.emulator.host.oci.store import ImageStore
+from podwire.emulator.userland.images.table import image_modules
+from podwire.emulator.userland.workloads.image import Reference
 from tests.support.image_archives import digest, entry, image, pack, save_docker
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.oci.core.records import StoredImage
+    from podwire.emulator.host.oci.core.records import StoredImage
 
 LAYER = pack((entry("a", b"new"),))
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.oci.core.layers import LayerTree
-from podwire.emulator.oci.unpacking import OPAQUE_ATTRIBUTE, unpack
+from podwire.emulator.host.oci.core.layers import LayerTree
+from podwire.emulator.host.oci.unpacking import OPAQUE_ATTRIBUTE, unpack
 from tests.support.image_archives import digest, entry, pack
 
 if TYPE_CHECKING:

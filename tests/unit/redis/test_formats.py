@@ -10,13 +10,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.errors import WireError
-from podwire.emulator.redis.core.cli_format import csv, json
-from podwire.emulator.redis.core.config import ConfigError, parse_config
-from podwire.emulator.redis.core.packed import unpack_lzf
-from podwire.emulator.redis.core.patterns import compile_pattern
-from podwire.emulator.redis.core.rdb import dump, load
-from podwire.emulator.redis.core.resp import (
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.userland.redis.core.cli_format import csv, json
+from podwire.emulator.userland.redis.core.config import ConfigError, parse_config
+from podwire.emulator.userland.redis.core.packed import unpack_lzf
+from podwire.emulator.userland.redis.core.patterns import compile_pattern
+from podwire.emulator.userland.redis.core.rdb import dump, load
+from podwire.emulator.userland.redis.core.resp import (
     Failure,
     Pairs,
     ProtocolError,
@@ -27,9 +27,9 @@ from podwire.emulator.redis.core.resp import (
     encode,
     encode_request,
 )
-from podwire.emulator.redis.core.store import Database
-from podwire.emulator.redis.core.values import Hash, List, Set, SortedSet, Value
-from podwire.emulator.redis.programs import full_version
+from podwire.emulator.userland.redis.core.store import Database
+from podwire.emulator.userland.redis.core.values import Hash, List, Set, SortedSet, Value
+from podwire.emulator.userland.redis.programs import full_version
 
 TEXTS = st.binary(max_size=80)
 SCORES = st.floats(allow_nan=False)

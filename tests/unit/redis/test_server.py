@@ -8,9 +8,9 @@ import tracemalloc
 
 import pytest
 
-from podwire.emulator.redis.core.resp import MAX_BULK_BYTES, Failure
-from podwire.emulator.redis.core.store import MAX_MEMORY_BYTES
-from podwire.emulator.redis.daemon import _Daemon
+from podwire.emulator.userland.redis.core.resp import MAX_BULK_BYTES, Failure
+from podwire.emulator.userland.redis.core.store import MAX_MEMORY_BYTES
+from podwire.emulator.userland.redis.daemon import _Daemon
 from tests.support.redis_pods import Connection, RedisPods, in_virtual_time
 
 # What an idle server in a pod may cost.

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.running import joining
-from podwire.emulator.runtime.core.control_frames import frame
+from podwire.emulator.base.control_frames import frame
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client import joining
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

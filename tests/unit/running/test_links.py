@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.node.core.cuts import Cut
-from podwire.emulator.errors import UsageError
-from podwire.emulator.running.links import change_cuts, plan_cut, read_cuts
-from podwire.emulator.runtime.control import ControlServer
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.client.links import change_cuts, plan_cut, read_cuts
+from podwire.emulator.host.sockets.control import ControlServer
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.runtime.control import Call
+    from podwire.emulator.host.sockets.control import Call
 
 
 async def test_a_node_that_only_starts_is_told_that_its_link_is_healed(tmp_path: Path) -> None:

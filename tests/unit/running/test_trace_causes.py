@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from podwire.agents.node.core.cuts import Cut
-from podwire.emulator.running.trace_causes import (
+from podwire.emulator.cluster.client.trace_causes import (
     addresses_of,
     cut_link,
     missing_route,

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.trace import _run
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.errors import ApiError
-from podwire.emulator.running.tracing import Target, _target
+from podwire.emulator.cluster.client.tracing import Target, _target
+from podwire.emulator.kube.client.errors import ApiError
 
 NODES = {
     "nodes": [{"name": "node-0", "ip": "172.17.4.101"}],

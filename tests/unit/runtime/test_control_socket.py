@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.emulator.errors import PodwireError, UsageError
-from podwire.emulator.runtime.control import (
+from podwire.emulator.base.control_frames import MAX_FRAME_BYTES
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.sockets.control import (
     MAX_FEED_ITEMS,
     Call,
     ControlClient,
     ControlError,
     ControlServer,
 )
-from podwire.emulator.runtime.core.control_frames import MAX_FRAME_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator

@@ -9,9 +9,9 @@ import sys
 import msgpack
 import pytest
 
-from podwire.emulator.errors import WireError
-from podwire.emulator.runtime import guard as shell
-from podwire.emulator.runtime.core.guard import (
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.host.sockets import guard as shell
+from podwire.emulator.host.sockets.core.guard import (
     MAX_REPORTED,
     REMEMBER_S,
     REPORT_INTERVAL_S,
@@ -21,11 +21,11 @@ from podwire.emulator.runtime.core.guard import (
     judge_connection,
     judge_sender,
 )
-from podwire.emulator.runtime.core.refusal import MAX_REQUEST, Refusal
-from podwire.emulator.runtime.guard import Guard, endpoint
-from podwire.emulator.runtime.listener import listen_tcp
-from podwire.emulator.runtime.own_servers import OwnServers
-from podwire.emulator.wire.sock_diag import ESTABLISHED, LISTEN, SocketRecord
+from podwire.emulator.host.sockets.core.refusal import MAX_REQUEST, Refusal
+from podwire.emulator.host.sockets.guard import Guard, endpoint
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.host.sockets.own_servers import OwnServers
+from podwire.emulator.net.wire.sock_diag import ESTABLISHED, LISTEN, SocketRecord
 from podwire.etcd.core.http2 import frames, hpack
 from tests.support.waiting import until
 

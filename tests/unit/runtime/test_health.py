@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire import healthcheck
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.health import answering_health_checks
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.sockets.health import answering_health_checks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from podwire.emulator.runtime.held_ports import HeldPorts, candidates
+from podwire.emulator.net.udp.held_ports import HeldPorts, candidates
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="nobody is kept out elsewhere")
 

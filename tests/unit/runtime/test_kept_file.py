@@ -6,8 +6,8 @@ import errno
 import logging
 from typing import TYPE_CHECKING
 
-from podwire.emulator.runtime import kept_file
-from podwire.emulator.runtime.kept_file import KeptFile
+from podwire.emulator.base.files import kept_file
+from podwire.emulator.base.files.kept_file import KeptFile
 from tests.support.waiting import until
 
 if TYPE_CHECKING:

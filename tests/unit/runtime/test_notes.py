@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.emulator.runtime.notes import MAX_NOTES, REPEAT_S, SHOW_S, Notes
+from podwire.emulator.base.notes import MAX_NOTES, REPEAT_S, SHOW_S, Notes
 
 
 def test_a_problem_is_logged_once_a_minute_and_shown_until_it_is_over() -> None:

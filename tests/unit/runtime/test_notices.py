@@ -12,12 +12,12 @@ import pytest
 from podwire.agents.bird.session_notices import SessionNotices
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.node.route_notices import RouteNotices
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.netstack.ip.fib import Route, RouteType
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.notices import MAX_LINES_PER_S, Notices, format_time
-from podwire.emulator.runtime.role import RoleEnv
-from podwire.emulator.sim.world import World, simulate
+from podwire.emulator.base.notices import MAX_LINES_PER_S, Notices, format_time
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.sim.world import World, simulate
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.kernel import Kernel
 from podwire.etcd.client import EtcdClient, EtcdError
 from tests.support import bgp_speakers
 from tests.support.bgp_speakers import bgp, speaker_config

@@ -9,8 +9,8 @@ import socket
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.open_files import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.open_files import (
     AcceptFailures,
     allow_connections,
     check_limit,

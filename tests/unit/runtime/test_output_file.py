@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.runtime.output_file import write_output_file
+from podwire.emulator.base.files.output_file import write_output_file
 
 if TYPE_CHECKING:
     from pathlib import Path

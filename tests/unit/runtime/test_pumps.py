@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import time
 
-from podwire.emulator.netstack.sock.tcp import Endpoint, TcpConnection
-from podwire.emulator.runtime.stack_transport import Pumps, StackTransport
-from podwire.emulator.runtime.usage import Usage
+from podwire.emulator.base.usage import Usage
+from podwire.emulator.net.aio.stack_transport import Pumps, StackTransport
+from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
 
 WORK_S = 0.02
 

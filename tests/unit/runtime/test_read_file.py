@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.runtime.read_file import read_file
+from podwire.emulator.base.files.read_file import read_file
 
 if TYPE_CHECKING:
     from pathlib import Path

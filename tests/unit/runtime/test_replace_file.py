@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.runtime.replace_file import replace_file
+from podwire.emulator.base.files.replace_file import replace_file
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -24,22 +24,22 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.netstack.packet import Drop, DropReason, Packet
-from podwire.emulator.netstack.sock.table import SocketTable
-from podwire.emulator.netstack.sock.tcp import Endpoint
-from podwire.emulator.netstack.sock.tcp_state import State
-from podwire.emulator.runtime.control import ControlServer
-from podwire.emulator.runtime.remote_network import RemoteNetwork
-from podwire.emulator.runtime.socket_server import SocketServer
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.stack_http import StackConnector, StackSite
+from podwire.emulator.host.sockets.control import ControlServer
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.aio.remote_network import RemoteNetwork
+from podwire.emulator.net.aio.socket_server import SocketServer
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
+from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.stack.sock.table import SocketTable
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp_state import State
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.emulator.runtime.control import Call
+    from podwire.emulator.host.sockets.control import Call
 
 A, B, NOBODY = "10.2.1.1", "10.2.2.2", "10.2.9.9"
 

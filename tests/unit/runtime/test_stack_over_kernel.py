@@ -13,17 +13,17 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.netstack.records import NeighState
-from podwire.emulator.netstack.sock.tcp_state import State
-from podwire.emulator.runtime import underlay
-from podwire.emulator.runtime.kernel_driver import KernelDriver
-from podwire.emulator.runtime.sniffers import Sniffers
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.stack_http import StackConnector, StackSite
-from podwire.emulator.runtime.underlay import UnderlayDriver
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.aio.kernel_driver import KernelDriver
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.stack.records import NeighState
+from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.udp import underlay
+from podwire.emulator.net.udp.sniffers import Sniffers
+from podwire.emulator.net.udp.underlay import UnderlayDriver
 from tests.support.waiting import until
 
 POD_A, POD_B = "10.2.1.2", "10.2.2.2"

@@ -6,10 +6,10 @@ import asyncio
 import random
 from typing import TYPE_CHECKING
 
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.kernel_driver import KernelDriver
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.runtime.stack_servers import Server, ServerNetwork
+from podwire.emulator.net.aio.kernel_driver import KernelDriver
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
+from podwire.emulator.net.stack.kernel import Kernel
 
 if TYPE_CHECKING:
     from pathlib import Path

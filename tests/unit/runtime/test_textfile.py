@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import decode_text, read_text_file
+from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.cli.lifecycle.up import read_file
 from podwire.emulator.cli.main import main
-from podwire.emulator.cli.up import read_file
-from podwire.emulator.cluster.spec import load_spec
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.textfile import decode_text, read_text_file
-from podwire.emulator.runtime.yamltext import load_yaml
+from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.etcd.server import flags
 
 if TYPE_CHECKING:

@@ -9,13 +9,13 @@ from typing import NamedTuple
 
 import pytest
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime import underlay, underlay_socket
-from podwire.emulator.runtime.kernel_driver import KernelDriver
-from podwire.emulator.runtime.sniffers import Sniffers
-from podwire.emulator.runtime.underlay import UnderlayDriver
-from podwire.emulator.runtime.underlay_socket import Batch, UnderlaySocket, probe_offload
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.aio.kernel_driver import KernelDriver
+from podwire.emulator.net.udp import underlay, underlay_socket
+from podwire.emulator.net.udp.sniffers import Sniffers
+from podwire.emulator.net.udp.underlay import UnderlayDriver
+from podwire.emulator.net.udp.underlay_socket import Batch, UnderlaySocket, probe_offload
 from tests.support.waiting import until
 
 NODE_A, NODE_B = parse_ip("172.17.4.201"), parse_ip("172.17.4.202")

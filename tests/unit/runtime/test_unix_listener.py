@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.core.control_frames import MAX_UNIX_PATH
-from podwire.emulator.runtime.listener import UnixListener
+from podwire.emulator.base.control_frames import MAX_UNIX_PATH
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.listener import UnixListener
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.yamlloader import (
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yamlloader import (
     MAX_DEPTH,
     FastLoader,
     Loader,
     check_structure,
 )
-from podwire.emulator.runtime.yamltext import MAX_VALUES, load_yaml
+from podwire.emulator.base.files.yamltext import MAX_VALUES, load_yaml
 
 
 @pytest.mark.slow

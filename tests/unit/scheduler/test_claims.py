@@ -10,7 +10,7 @@ import pytest
 from podwire.agents.scheduler.core.algorithm import schedule
 from podwire.agents.scheduler.core.claims import PodClaims, Storage, claims_of
 from podwire.agents.scheduler.core.cluster import ClusterState, pod_info
-from podwire.emulator.kubeclient.store import Store
+from podwire.emulator.kube.client.store import Store
 
 Object = dict[str, Any]
 LATER: Object = {

@@ -13,7 +13,7 @@ from podwire.agents.scheduler.core.filters import fit_error, reasons_not_to_fit
 from podwire.agents.scheduler.core.preemption import NEVER, NO_VICTIMS, NOT_HELPFUL
 from podwire.agents.scheduler.core.resources import pod_requests
 from podwire.agents.scheduler.core.scores import best_node
-from podwire.emulator.kubeclient.placement import matches_term, tolerates
+from podwire.emulator.kube.client.placement import matches_term, tolerates
 
 Object = dict[str, Any]
 

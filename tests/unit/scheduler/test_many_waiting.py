@@ -10,10 +10,10 @@ from typing import Any
 from podwire.agents.scheduler import SchedulerConfig, daemon, run_scheduler
 from podwire.agents.scheduler.core.cluster import pod_info
 from podwire.agents.scheduler.core.scheduling_queue import SchedulingQueue
-from podwire.emulator.kubeclient.meta import resource_version
-from podwire.emulator.kubeclient.resource import NODES, PODS
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.meta import resource_version
+from podwire.emulator.kube.client.resource import NODES, PODS
 from tests.support.kube_fakes import FakeApi
 from tests.support.operations import executed_lines
 from tests.support.waiting import until

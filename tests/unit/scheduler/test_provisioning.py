@@ -10,24 +10,24 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler, volumes
-from podwire.emulator.kubeclient.meta import annotations_of, name_of
-from podwire.emulator.kubeclient.placement import SELECTED_NODE
-from podwire.emulator.kubeclient.resource import (
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.kube.client.meta import annotations_of, name_of
+from podwire.emulator.kube.client.placement import SELECTED_NODE
+from podwire.emulator.kube.client.resource import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
     PERSISTENTVOLUMES,
     PODS,
     STORAGECLASSES,
 )
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.role import RoleEnv
 from tests.support.kube_fakes import FakeApi
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
 Object = dict[str, Any]
 HOST = "kubernetes.io/hostname"

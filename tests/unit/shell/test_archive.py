@@ -6,12 +6,12 @@ import io
 import tarfile
 from typing import TYPE_CHECKING
 
-from podwire.emulator.shell.context import Buffer
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shells import memory, place
 
 if TYPE_CHECKING:
-    from podwire.emulator.shell.files import MemoryFiles
+    from podwire.emulator.userland.shell.files import MemoryFiles
 
 
 async def packed(files: MemoryFiles, *argv: str) -> tuple[int, bytes, str]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.language.arithmetic import evaluate
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.language.arithmetic import evaluate
 
 
 def test_names_are_read_and_written() -> None:

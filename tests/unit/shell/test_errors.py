@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.shell.commands.table import image_commands
-from podwire.emulator.shell.context import Buffer
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.commands.table import image_commands
+from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shell_errors import NAME, cases, script
 from tests.support.shells import place
 

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.shell.disk_files import DiskFiles
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.host_files import HostFiles, HostPathError, make_host_path
+from podwire.emulator.userland.shell.disk_files import DiskFiles
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.host_files import HostFiles, HostPathError, make_host_path
 
 if TYPE_CHECKING:
     from pathlib import Path

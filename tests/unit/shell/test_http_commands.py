@@ -14,13 +14,13 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from podwire.emulator.images.table import default_registry
-from podwire.emulator.runtime.clock import Clock
-from podwire.emulator.shell.commands.table import node_commands
-from podwire.emulator.shell.context import Buffer, ShellContext
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.run import run_command
-from podwire.emulator.workloads.context import ContainerContext
+from podwire.emulator.base.clock import Clock
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.commands.table import node_commands
+from podwire.emulator.userland.shell.context import Buffer, ShellContext
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.run import run_command
+from podwire.emulator.userland.workloads.context import ContainerContext
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.kept_files import KeptFiles
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.kept_files import KeptFiles
 
 if TYPE_CHECKING:
     from pathlib import Path

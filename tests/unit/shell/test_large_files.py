@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.shell.context import Buffer
-from podwire.emulator.shell.files import MAX_WHOLE_BYTES, MemoryFiles
-from podwire.emulator.shell.large_files import LARGE_FILE_BYTES, LargeFile
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.context import Buffer
+from podwire.emulator.userland.shell.files import MAX_WHOLE_BYTES, MemoryFiles
+from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shells import place
 
 if TYPE_CHECKING:

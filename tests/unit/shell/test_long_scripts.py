@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shells import make_context, run
 
 if TYPE_CHECKING:
-    from podwire.emulator.shell.context import ShellContext
+    from podwire.emulator.userland.shell.context import ShellContext
 
 
 @pytest.mark.parametrize(
@@ -117,7 +117,7 @@ async def test_what_a_script_keeps_has_limits(
         ("input.MAX_INPUT_BYTES", 1000),
         ("sed.run.MAX_SPACE_CHARS", 1000),
     ):
-        monkeypatch.setattr(f"podwire.emulator.shell.{name}", limit)
+        monkeypatch.setattr(f"podwire.emulator.userland.shell.{name}", limit)
     async with asyncio.timeout(60):
         status, _, err = await run(script)
     assert status

@@ -15,23 +15,23 @@ import pytest
 
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.plugin import NodeCni
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.netstack.ip.fib import Route
-from podwire.emulator.netstack.kernel import Kernel
-from podwire.emulator.runtime.clock import real_clock
-from podwire.emulator.runtime.stack import StackNetwork
-from podwire.emulator.shell.commands.table import node_commands
-from podwire.emulator.shell.context import Buffer, ShellContext
-from podwire.emulator.shell.disk_files import DiskFiles
-from podwire.emulator.shell.proc_sys import ProcSys
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.ip.fib import Route
+from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.userland.shell.commands.table import node_commands
+from podwire.emulator.userland.shell.context import Buffer, ShellContext
+from podwire.emulator.userland.shell.disk_files import DiskFiles
+from podwire.emulator.userland.shell.proc_sys import ProcSys
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.kernel_timers import KernelTimers
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.netns import NetNs
 
 SUBNET_ENV = (
     "FLANNEL_NETWORK=10.2.0.0/16\nFLANNEL_SUBNET=10.2.59.1/24\n"

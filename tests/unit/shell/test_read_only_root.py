@@ -6,8 +6,8 @@ import errno
 
 import pytest
 
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shells import place
 
 

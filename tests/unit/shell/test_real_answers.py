@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.real_shells import read_cases, with_end
 from tests.support.shells import make_context
 

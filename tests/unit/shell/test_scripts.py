@@ -7,11 +7,11 @@ import time
 
 import pytest
 
-from podwire.emulator.errors import UsageError
-from podwire.emulator.shell.context import END_OF_INPUT, Pipe
-from podwire.emulator.shell.files import MemoryFiles
-from podwire.emulator.shell.language.parse import parse
-from podwire.emulator.shell.run import run_command
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import END_OF_INPUT, Pipe
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.shell.language.parse import parse
+from podwire.emulator.userland.shell.run import run_command
 from tests.support.shells import make_context, run
 
 

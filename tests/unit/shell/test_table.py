@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.shell import commands
-from podwire.emulator.shell.commands import table, text
-from podwire.emulator.shell.commands.table import COMMANDS, image_commands, node_commands
-from podwire.emulator.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell import commands
+from podwire.emulator.userland.shell.commands import table, text
+from podwire.emulator.userland.shell.commands.table import COMMANDS, image_commands, node_commands
+from podwire.emulator.userland.shell.context import Command, ShellContext
 from tests.support.examples import example_of
 from tests.support.shells import run
 
@@ -56,7 +56,7 @@ async def nothing(ctx: ShellContext, argv: Sequence[str]) -> int:
 def test_a_command_is_where_its_record_says(
     record: Command, places: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("podwire.emulator.shell.commands.system.true.COMMAND", record)
+    monkeypatch.setattr("podwire.emulator.userland.shell.commands.system.true.COMMAND", record)
     there = {
         "node": node_commands(),
         "debian": image_commands(("gnu", "debian")),

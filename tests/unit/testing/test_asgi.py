@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from aiohttp import web
 
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.testing.asgi import asgi_application
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.testing.serving.asgi import asgi_application
 
 if TYPE_CHECKING:
-    from podwire.emulator.testing.programs import AsgiApp
+    from podwire.emulator.testing.serving.programs import AsgiApp
 
 
 def refusing(ended: asyncio.Event) -> AsgiApp:

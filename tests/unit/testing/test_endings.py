@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.errors import PodwireError
-from podwire.emulator.testing import processes
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.testing.backends import processes
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 import pytest
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.testing import stock
 from podwire.emulator.testing.stock import Stock
 

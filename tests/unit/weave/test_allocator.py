@@ -8,8 +8,8 @@ from podwire.agents.weave.core.channel import MeshError
 from podwire.agents.weave.core.gob import INT, encode
 from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.core.ipam.storage import Address
-from podwire.emulator.addr import Prefix, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
 from tests.support.weave_addresses import POOL, Mesh, Node, ranges
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.weave.core.ipam.messages import AddressRange, Entry, RingState
 from podwire.agents.weave.core.ipam.ring import Ring, RingError
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -17,9 +17,9 @@ from podwire.agents.weave.core.mesh.sleeve import (
     SleeveLink,
 )
 from podwire.agents.weave.core.mesh.switch import MAC_AGE_S, Switch
-from podwire.emulator.netstack.timers import Timers
-from podwire.emulator.wire import icmpv4, ipv4
-from podwire.emulator.wire.sleeve import MeshFrame, parse_frames
+from podwire.emulator.net.stack.timers import Timers
+from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.wire.sleeve import MeshFrame, parse_frames
 
 A, B, C = (bytes.fromhex(f"02000000000{digit}") for digit in "abc")
 NUMBERS = [int.from_bytes(name, "big") for name in (A, B, C)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.wire.checksum import adjust, checksum
+from podwire.emulator.net.wire.checksum import adjust, checksum
 
 
 def by_definition(data: bytes) -> int:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.wire import icmpv4, ipv4, tcp, udp
-from podwire.emulator.wire.arp import Arp
-from podwire.emulator.wire.describe import describe_frame, describe_packet
-from podwire.emulator.wire.ethernet import Frame
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.net.wire.arp import Arp
+from podwire.emulator.net.wire.describe import describe_frame, describe_packet
+from podwire.emulator.net.wire.ethernet import Frame
 
 A, B = parse_ip("10.2.1.2"), parse_ip("10.2.2.3")
 MAC = bytes.fromhex("02000000aa01")

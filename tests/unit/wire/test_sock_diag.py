@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.emulator.errors import WireError
-from podwire.emulator.wire.sock_diag import (
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.wire.sock_diag import (
     ESTABLISHED,
     TCP,
     SocketRecord,

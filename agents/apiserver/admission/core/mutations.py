@@ -8,19 +8,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.admission.core.policies import Variables
-from podwire.emulator.apimachinery import applyconfigurations, jsonpatches
-from podwire.emulator.apimachinery.cel.structs import PATCH, PatchKeys, Struct, to_json
-from podwire.emulator.apimachinery.cel.syntax import ExpressionError
-from podwire.emulator.apimachinery.cel.values import CelError, TooMuchWorkError
-from podwire.emulator.apimachinery.kinds.admissionregistration.expressions import (
+from podwire.emulator.kube.apimachinery import applyconfigurations, jsonpatches
+from podwire.emulator.kube.apimachinery.cel.structs import PATCH, PatchKeys, Struct, to_json
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
+from podwire.emulator.kube.apimachinery.cel.values import CelError, TooMuchWorkError
+from podwire.emulator.kube.apimachinery.kinds.admissionregistration.expressions import (
     compiled,
     variables_of,
 )
-from podwire.emulator.apimachinery.objects import Obj, dig
+from podwire.emulator.kube.apimachinery.objects import Obj, dig
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.typed import Types
-    from podwire.emulator.apimachinery.cel.program import Budget
+    from podwire.emulator.kube.apimachinery.cel.program import Budget
 
 _KEYS: Final = PatchKeys()
 

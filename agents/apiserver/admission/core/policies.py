@@ -7,21 +7,21 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.apimachinery.cel.program import Budget
-from podwire.emulator.apimachinery.cel.values import CelError, TooMuchWorkError
-from podwire.emulator.apimachinery.kinds.admissionregistration.expressions import (
+from podwire.emulator.kube.apimachinery.cel.program import Budget
+from podwire.emulator.kube.apimachinery.cel.values import CelError, TooMuchWorkError
+from podwire.emulator.kube.apimachinery.kinds.admissionregistration.expressions import (
     MAX_MESSAGE,
     compiled,
     variables_of,
 )
-from podwire.emulator.apimachinery.objects import items
-from podwire.emulator.apimachinery.status import StatusError, forbidden
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.status import StatusError, forbidden
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # HTTP's code for the reasons that a policy may give.
 _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413}

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 
 class Reinvocation:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
-from podwire.emulator.apimachinery.labels import SelectorError, from_label_selector
-from podwire.emulator.apimachinery.objects import dig, items, name_of
+from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.admission.core.typed import Types
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.resources import ResourceType
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 GROUP: Final = "admissionregistration.k8s.io"
 

@@ -11,12 +11,12 @@ import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.apiserver.admission.core.request import attributes
-from podwire.emulator.apimachinery.objects import items
-from podwire.emulator.apimachinery.status import StatusError, bad_request
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 
 class InvalidAnswerError(Exception):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.apimachinery import strict
-from podwire.emulator.apimachinery.status import internal
+from podwire.emulator.kube.apimachinery import strict
+from podwire.emulator.kube.apimachinery.status import internal
 
 if TYPE_CHECKING:
-    from podwire.emulator.apimachinery.objects import Obj
-    from podwire.emulator.apimachinery.shapes import Shapes
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.shapes import Shapes
 
 
 class Types(NamedTuple):

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import AVAILABLE, condition
-from podwire.emulator.apimachinery.objects import copy_json, items, sub
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import AVAILABLE, condition
+from podwire.emulator.kube.apimachinery.objects import copy_json, items, sub
 
 if TYPE_CHECKING:
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 
 def _unavailable(reason: str, message: str) -> Obj:

@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.apimachinery.kinds.apiregistration.apiservice import KIND
+from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import KIND
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Of groups that come with Kubernetes; that of custom resources is the last.
 GROUP_PRIORITIES: Final = {

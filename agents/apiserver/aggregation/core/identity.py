@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 USER: Final = "X-Remote-User"
 GROUP: Final = "X-Remote-Group"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.apimachinery.objects import Obj, dig, dump_json, items
+from podwire.emulator.kube.apimachinery.objects import Obj, dig, dump_json, items
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.apimachinery.status import StatusError, forbidden
+from podwire.emulator.kube.apimachinery.status import StatusError, forbidden
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

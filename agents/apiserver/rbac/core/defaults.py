@@ -14,12 +14,12 @@ from podwire.agents.apiserver.rbac.core.controller_roles import CONTROLLERS, EVE
 from podwire.agents.apiserver.rbac.core.policy import GROUP
 from podwire.agents.apiserver.rbac.core.rules import ALL, EVERYTHING, Rule, missing, rules_of
 from podwire.agents.apiserver.rbac.core.writing import READ, READ_WRITE, WRITE, on, urls
-from podwire.emulator.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 AUTOUPDATE: Final = "rbac.authorization.kubernetes.io/autoupdate"
 CONTROLLER_MANAGER: Final = "system:kube-controller-manager"

@@ -12,7 +12,7 @@ from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.core.attributes import Attributes
 from podwire.agents.apiserver.rbac.core.defaults import AUTHENTICATED, UNAUTHENTICATED
 from podwire.agents.apiserver.rbac.core.policy import ACCOUNT_PREFIX
-from podwire.emulator.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.apiserver.rbac.core.attributes import selected
 from podwire.agents.apiserver.rbac.core.defaults import NODE_RULES
 from podwire.agents.apiserver.rbac.core.policy import Decision
-from podwire.emulator.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 GROUP: Final = "system:nodes"
 PREFIX: Final = "system:node:"

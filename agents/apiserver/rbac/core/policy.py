@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.apiserver.rbac.core.rules import quoted, rules_of
-from podwire.emulator.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
     from podwire.agents.apiserver.rbac.core.rules import Rule
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 GROUP: Final = "rbac.authorization.k8s.io"
 ACCOUNT_PREFIX: Final = "system:serviceaccount:"

@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.core.attributes import Attributes
-from podwire.emulator.apimachinery import fielderrors as fe
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.objects import dig, items, namespace_of
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.objects import dig, items, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.apiserver.rbac.core.policy import Decision, Policy
-    from podwire.emulator.apimachinery.fielderrors import FieldError
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
     Decide = Callable[[UserInfo, Attributes], Decision]
 

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.apimachinery.gotext import quote
-from podwire.emulator.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 ALL: Final = "*"
 

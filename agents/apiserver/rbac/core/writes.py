@@ -11,8 +11,8 @@ from podwire.agents.apiserver.rbac.core.attributes import Attributes
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 from podwire.agents.apiserver.rbac.core.policy import GROUP, Binding, escalation
 from podwire.agents.apiserver.rbac.core.rules import EVERYTHING, missing, rules_of
-from podwire.emulator.apimachinery import status as errors
-from podwire.emulator.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.policy import Policy
     from podwire.agents.apiserver.rbac.core.rules import Rule
-    from podwire.emulator.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Changes that only help the garbage collector grant nothing.
 _FOR_COLLECTION: Final = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")

@@ -18,7 +18,7 @@ from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.decision import mergeable
 from podwire.agents.bird.core.routes.rib import NextHop, Path, Table
 from podwire.agents.bird.core.tracing import ExportTrace
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -14,7 +14,7 @@ import enum
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.errors import PeerError
+from podwire.emulator.base.errors import PeerError
 
 if TYPE_CHECKING:
     import random

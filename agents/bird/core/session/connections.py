@@ -23,7 +23,7 @@ from podwire.agents.bird.core.messages.message import Notification, Open, RouteR
 from podwire.agents.bird.core.session.connection import Connection
 from podwire.agents.bird.core.session.fsm import RANK, State
 from podwire.agents.bird.core.session.settings import source_address, ttl
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -40,7 +40,7 @@ from podwire.agents.bird.core.session.exchange import RouteExchange
 from podwire.agents.bird.core.session.fsm import ConnectionEnd, State
 from podwire.agents.bird.core.session.settings import fixed_settings, source_address, ttl
 from podwire.agents.bird.core.session.speaker_interface import ProtoState, SpeakerInterface
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import BgpConfig, Limit

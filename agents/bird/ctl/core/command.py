@@ -10,7 +10,7 @@ from podwire.agents.bird.ctl.core.expression import parse_expression
 from podwire.agents.bird.ctl.core.lexer import Tokens
 from podwire.agents.bird.ctl.core.reply import SYNTAX, WRONG_SYMBOL, CommandError, Dialect
 from podwire.agents.bird.ctl.core.values import network_of
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.net import Net

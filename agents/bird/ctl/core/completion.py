@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -40,7 +40,7 @@ from podwire.agents.bird.ctl.core.show_protocols import show_protocols, table_na
 from podwire.agents.bird.ctl.core.switches import Switches
 from podwire.agents.bird.ctl.core.times import Times
 from podwire.agents.bird.ctl.core.trace import ProtocolTrace
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     import datetime

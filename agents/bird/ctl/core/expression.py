@@ -35,7 +35,7 @@ from podwire.agents.bird.ctl.core.values import (
     network_of,
     truth,
 )
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.snapshot import RouteInfo

@@ -27,7 +27,7 @@ from podwire.agents.bird.ctl.core.reply import (
     Line,
     final,
 )
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

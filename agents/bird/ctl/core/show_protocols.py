@@ -14,7 +14,7 @@ from podwire.agents.bird.ctl.core.reply import (
     Dialect,
     Line,
 )
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping

@@ -19,7 +19,7 @@ from podwire.agents.bird.core.messages.attributes import (
 from podwire.agents.bird.core.net import format_address
 from podwire.agents.bird.ctl.core.communities import format_extended
 from podwire.agents.bird.ctl.core.reply import ATTRIBUTE, ROUTE, ROUTE_DETAIL, Dialect, Line
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

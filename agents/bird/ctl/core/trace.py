@@ -26,7 +26,7 @@ from podwire.agents.bird.core.net import Afi, Net, format_address
 from podwire.agents.bird.core.session.speaker_interface import ProtoState
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.core.show_protocols import table_name
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from podwire.agents.calico.resources.errors import CniError
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, new_resource
 from podwire.agents.calico.resources.net import Cidr, Ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

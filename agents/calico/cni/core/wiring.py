@@ -10,13 +10,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.resources.errors import CniError
-from podwire.emulator.addr import Prefix, format_ip, parse_ip
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.ip.fib import Route
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
-    from podwire.emulator.netstack.kernel import Kernel
-    from podwire.emulator.netstack.records import LinkInfo
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.records import LinkInfo
 
 GATEWAY: Final = parse_ip("169.254.1.1")
 HOST_MAC: Final = b"\xee" * 6

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.calico.confd.core.peering import MESH, is_in_mesh, mesh_of
 from podwire.agents.calico.confd.core.render import render, session_text
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -16,8 +16,8 @@ from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import split_peer
 from podwire.agents.calico.resources.validation.fields import parse_as
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

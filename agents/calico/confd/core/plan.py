@@ -10,8 +10,8 @@ from podwire.agents.calico.confd.core.peering import Peer, peers_of
 from podwire.agents.calico.confd.core.services import announced
 from podwire.agents.calico.confd.core.state import DEFAULT_PORT
 from podwire.agents.calico.resources.net import Cidr
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -43,8 +43,8 @@ from podwire.agents.calico.confd.core.speaker import (
     direct_interfaces,
     static_blackholes,
 )
-from podwire.emulator.addr import format_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -34,7 +34,7 @@ from podwire.agents.bird.core.filters.language import (
 from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.resources.validation.fields import parse_as
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -26,7 +26,7 @@ from podwire.agents.bird.core.config import (
 from podwire.agents.calico.confd.core.policy import export_filter, import_filter, kernel_filter
 from podwire.agents.calico.confd.core.route_filters import net
 from podwire.agents.calico.resources.net import Cidr
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

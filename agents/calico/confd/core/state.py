@@ -22,7 +22,7 @@ from podwire.agents.calico.resources.kinds import (
 from podwire.agents.calico.resources.net import Cidr, Ip
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.calico.resources.validation.resource import checked
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

@@ -9,8 +9,8 @@ import yaml
 
 from podwire.agents.calico.resources.kinds import API_VERSION, KINDS
 from podwire.agents.calico.resources.known_fields import unknown_fields
-from podwire.emulator.errors import UsageError
-from podwire.emulator.runtime.yamltext import load_yaml
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yamltext import load_yaml
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

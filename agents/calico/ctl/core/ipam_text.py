@@ -13,7 +13,7 @@ from podwire.agents.calico.ipam.core.block import AllocationBlock, ReleaseOption
 from podwire.agents.calico.ipam.core.model import HANDLE_PREFIX, block_of_key
 from podwire.agents.calico.resources.errors import DatastoreError
 from podwire.agents.calico.resources.net import Ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

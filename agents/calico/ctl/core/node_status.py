@@ -9,7 +9,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.ctl.core.tables import box
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

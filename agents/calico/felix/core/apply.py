@@ -15,10 +15,10 @@ from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, IPIP_DEVICE
 from podwire.agents.calico.felix.core.names import SET_PREFIX, set_name
 from podwire.agents.calico.felix.core.network import VXLAN_PROTOCOL
 from podwire.agents.calico.felix.core.tables import sync_tables
-from podwire.emulator.addr import format_ip, format_mac
-from podwire.emulator.errors import UsageError
-from podwire.emulator.netstack.netfilter.sets.members import format_member
-from podwire.emulator.netstack.netfilter.sets.sets import MAX_MAXELEM
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.stack.netfilter.sets.members import format_member
+from podwire.emulator.net.stack.netfilter.sets.sets import MAX_MAXELEM
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.compute import Desired, WantedSet
     from podwire.agents.calico.felix.core.network import Network, Peer, Tunnel
     from podwire.agents.calico.felix.core.other_nodes import Difference
-    from podwire.emulator.netstack.ip.fib import Route
-    from podwire.emulator.netstack.netns import NetNs
+    from podwire.emulator.net.stack.ip.fib import Route
+    from podwire.emulator.net.stack.netns import NetNs
 
 # felix's MaxIpsetSize; also the largest maxelem that is supported here.
 MAX_SET: Final = MAX_MAXELEM

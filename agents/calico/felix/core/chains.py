@@ -29,7 +29,7 @@ from podwire.agents.calico.felix.core.rules import (
     mark_set,
     set_mark,
 )
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -16,7 +16,7 @@ from podwire.agents.calico.felix.core.elsewhere import Selection
 from podwire.agents.calico.felix.core.names import set_name
 from podwire.agents.calico.felix.core.network import Network, network_of
 from podwire.agents.calico.felix.core.policy_rules import RequiredSets
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.model import State

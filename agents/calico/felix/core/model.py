@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from podwire.agents.calico.resources.selector import Selector
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 INTERFACE_PREFIX: Final = "cali"
 IPIP_DEVICE, VXLAN_DEVICE = "tunl0", "vxlan.calico"

@@ -16,8 +16,8 @@ from podwire.agents.calico.felix.core.model import (
     VXLAN_DEVICE,
     VXLAN_OVERHEAD,
 )
-from podwire.emulator.addr import Prefix
-from podwire.emulator.netstack.ip.fib import Route, RouteType
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
 
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.model import Endpoint, NodeInfo, Pool, State

@@ -36,8 +36,8 @@ from podwire.agents.calico.resources.kinds import (
 )
 from podwire.agents.calico.resources.unenforced import applies_to_workloads, unenforced
 from podwire.agents.calico.resources.validation.resource import checked
-from podwire.emulator.addr import Prefix, parse_ip, parse_mac
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

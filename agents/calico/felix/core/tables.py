@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.felix.core.names import COMMENT_PREFIX, OWN_PREFIX
 from podwire.agents.calico.felix.core.rules import Chain
-from podwire.emulator.netstack.netfilter.matches.fields import CommentMatch
+from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch
 
 if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.chains import TableRules
-    from podwire.emulator.netstack.netfilter.netfilter import Netfilter
-    from podwire.emulator.netstack.netfilter.rules import Rule, Table
+    from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
+    from podwire.emulator.net.stack.netfilter.rules import Rule, Table
 
 # felix computes the hashes of appended rules as if their chain's name had this suffix.
 APPENDED: Final = "*appends*"

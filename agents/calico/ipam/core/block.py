@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.errors import ParsingError, UpdateConflictError
 from podwire.agents.calico.resources.net import Cidr, Ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

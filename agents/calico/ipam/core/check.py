@@ -13,7 +13,7 @@ from podwire.agents.calico.ipam.core.model import HANDLE_PREFIX, block_of_key
 from podwire.agents.calico.ipam.core.pools import read_pools
 from podwire.agents.calico.resources.kinds import name_of, parse_key, spec_of
 from podwire.agents.calico.resources.net import Ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.calico.resources.net import Cidr
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.store.datastore import KVPair

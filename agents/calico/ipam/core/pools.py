@@ -12,7 +12,7 @@ from podwire.agents.calico.resources.kinds import name_of, spec_of
 from podwire.agents.calico.resources.net import Cidr, Ip
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.pool import default_pool_spec
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

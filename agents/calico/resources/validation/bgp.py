@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.resources.validation.fields import parse_as
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.net import Cidr, Ip
 from podwire.agents.calico.resources.selector import SelectorError, parse_selector
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

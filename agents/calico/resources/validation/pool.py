@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.kinds import name_of
 from podwire.agents.calico.resources.net import Cidr, Ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -28,7 +28,7 @@ from podwire.agents.calico.resources.validation.policy import (
     default_policy,
 )
 from podwire.agents.calico.resources.validation.pool import check_ip_pool, default_ip_pool
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Callable

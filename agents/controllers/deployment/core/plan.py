@@ -21,7 +21,7 @@ from podwire.agents.controllers.shared.core.actions import Action, Create, Delet
 from podwire.agents.controllers.shared.core.numbers import replicas_of
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.agents.controllers.shared.core.template import HASH_LABEL, normal, template_hashes
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     name_of,
@@ -31,7 +31,7 @@ from podwire.emulator.kubeclient.meta import (
     parse_time,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS, REPLICASETS
+from podwire.emulator.kube.client.resource import DEPLOYMENTS, REPLICASETS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -11,8 +11,8 @@ from podwire.agents.controllers.deployment.core.rollout import fenceposts
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
 from podwire.agents.controllers.shared.core.numbers import replicas_of
 from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.kubeclient.meta import format_time, name_of, namespace_of, parse_time
-from podwire.emulator.kubeclient.resource import DEPLOYMENTS
+from podwire.emulator.kube.client.meta import format_time, name_of, namespace_of, parse_time
+from podwire.emulator.kube.client.resource import DEPLOYMENTS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -13,10 +13,10 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit
-from podwire.emulator.apimachinery import quantity
-from podwire.emulator.errors import UsageError
-from podwire.emulator.kubeclient.meta import labels_of, object_reference
-from podwire.emulator.kubeclient.resource import SERVICES
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import quantity
+from podwire.emulator.kube.client.meta import labels_of, object_reference
+from podwire.emulator.kube.client.resource import SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence

@@ -30,8 +30,8 @@ from podwire.agents.controllers.shared.core.backends import (
     wants_endpoints,
     wants_zone_shares,
 )
-from podwire.emulator.apimachinery.names import generate_name
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.apimachinery.names import generate_name
+from podwire.emulator.kube.client.meta import (
     is_deleting,
     labels_of,
     name_of,
@@ -39,7 +39,7 @@ from podwire.emulator.kubeclient.meta import (
     owner_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import ENDPOINTSLICES, SERVICES
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
     import random

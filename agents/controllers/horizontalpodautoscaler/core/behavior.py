@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.apimachinery.quantity import parse
+from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

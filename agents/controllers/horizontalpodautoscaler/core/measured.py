@@ -6,9 +6,9 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import condition_of, phase_of
-from podwire.emulator.apimachinery.quantity import parse
-from podwire.emulator.apimachinery.times import parse_duration_s
-from podwire.emulator.kubeclient.meta import is_deleting, name_of, parse_time
+from podwire.emulator.kube.apimachinery.quantity import parse
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.kube.client.meta import is_deleting, name_of, parse_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -18,8 +18,8 @@ from podwire.agents.controllers.horizontalpodautoscaler.core.measured import (
     samples_of,
     wish_for,
 )
-from podwire.emulator.apimachinery.quantity import parse
-from podwire.emulator.kubeclient.meta import format_time, namespace_of
+from podwire.emulator.kube.apimachinery.quantity import parse
+from podwire.emulator.kube.client.meta import format_time, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.controllers.job.core.indexes import index_of
 from podwire.agents.controllers.job.core.policies import match_failure
 from podwire.agents.controllers.shared.core.pods import phase_of
-from podwire.emulator.kubeclient.meta import annotations_of, is_deleting, parse_time, uid_of
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, parse_time, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping, Sequence

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.controllers.job.core.counting import has_failed
 from podwire.agents.controllers.job.core.policies import match_failure, met_success_rule
 from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.kubeclient.meta import parse_time
+from podwire.emulator.kube.client.meta import parse_time
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.job.core.facts import Facts

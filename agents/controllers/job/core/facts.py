@@ -16,7 +16,7 @@ from podwire.agents.controllers.job.core.counting import (
 from podwire.agents.controllers.job.core.indexes import index_of, parse_indexes
 from podwire.agents.controllers.job.core.policies import match_failure
 from podwire.agents.controllers.shared.core.pods import is_active, is_finished, phase_of
-from podwire.emulator.kubeclient.meta import controller_of, format_time, is_deleting, uid_of
+from podwire.emulator.kube.client.meta import controller_of, format_time, is_deleting, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence

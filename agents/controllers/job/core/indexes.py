@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kubeclient.meta import annotations_of
+from podwire.emulator.kube.client.meta import annotations_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

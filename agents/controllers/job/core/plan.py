@@ -18,7 +18,7 @@ from podwire.agents.controllers.job.core.pods import Changes, NewPod, plan_pods
 from podwire.agents.controllers.job.core.policies import match_failure
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import condition_of, is_active, is_ready, phase_of
-from podwire.emulator.kubeclient.meta import format_time, is_deleting, parse_time, uid_of
+from podwire.emulator.kube.client.meta import format_time, is_deleting, parse_time, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Container, Mapping, Sequence

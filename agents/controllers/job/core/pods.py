@@ -16,9 +16,9 @@ from podwire.agents.controllers.job.core.indexes import INDEX
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import deletion_order, is_finished, phase_of
 from podwire.agents.controllers.shared.core.template import pod_from_template
-from podwire.emulator.apimachinery.names import MAX_GENERATED_BASE
-from podwire.emulator.kubeclient.meta import name_of, uid_of
-from podwire.emulator.kubeclient.resource import JOBS
+from podwire.emulator.kube.apimachinery.names import MAX_GENERATED_BASE
+from podwire.emulator.kube.client.meta import name_of, uid_of
+from podwire.emulator.kube.client.resource import JOBS
 
 if TYPE_CHECKING:
     import random

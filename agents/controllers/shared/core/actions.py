@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.rest import PatchKind
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import PatchKind
 
     Object = dict[str, Any]
 

@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished, is_ready
-from podwire.emulator.kubeclient.meta import is_deleting, name_of, namespace_of, uid_of
+from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Patch
-from podwire.emulator.apimachinery.labels import Selector, SelectorError, from_label_selector
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.apimachinery.labels import Selector, SelectorError, from_label_selector
+from podwire.emulator.kube.client.meta import (
     controller_of,
     is_deleting,
     labels_of,
@@ -22,8 +22,8 @@ from podwire.emulator.kubeclient.meta import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.kubeclient.resource import Resource
-    from podwire.emulator.kubeclient.store import Lister
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.store import Lister
 
     Object = dict[str, Any]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     format_time,
     is_deleting,
@@ -17,7 +17,7 @@ from podwire.emulator.kubeclient.meta import (
     parse_time,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import PODS
+from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan
-from podwire.emulator.kubeclient.meta import is_deleting, name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

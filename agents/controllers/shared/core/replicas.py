@@ -15,7 +15,7 @@ from podwire.agents.controllers.shared.core.pods import (
     deletion_order,
     is_active,
 )
-from podwire.emulator.kubeclient.meta import format_time, labels_of
+from podwire.emulator.kube.client.meta import format_time, labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Delete, Patch
-from podwire.emulator.kubeclient.meta import (
+from podwire.emulator.kube.client.meta import (
     annotations_of,
     labels_of,
     name_of,
@@ -14,12 +14,12 @@ from podwire.emulator.kubeclient.meta import (
     owner_reference,
     uid_of,
 )
-from podwire.emulator.kubeclient.resource import CONTROLLERREVISIONS
+from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -6,14 +6,18 @@ import json
 import zlib
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.apimachinery.names import MAX_GENERATED_BASE, NAME_ALPHABET, generate_name
-from podwire.emulator.kubeclient.meta import name_of, namespace_of, owner_reference
+from podwire.emulator.kube.apimachinery.names import (
+    MAX_GENERATED_BASE,
+    NAME_ALPHABET,
+    generate_name,
+)
+from podwire.emulator.kube.client.meta import name_of, namespace_of, owner_reference
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Mapping
 
-    from podwire.emulator.kubeclient.resource import Resource
+    from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
 

@@ -16,7 +16,7 @@ from podwire.agents.gossip.core.events import (
     UserEventReceived,
 )
 from podwire.agents.gossip.core.streams import MemberState
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable

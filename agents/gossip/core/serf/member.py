@@ -32,7 +32,7 @@ from podwire.agents.gossip.core.serf.messages import (
 )
 from podwire.agents.gossip.core.serf.queries import Queries
 from podwire.agents.gossip.core.streams import MemberRecord, MemberState
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.messages import Message

@@ -35,7 +35,7 @@ from podwire.agents.gossip.core.serf.messages import (
 )
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import parse_tags
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     import random

@@ -39,8 +39,8 @@ from podwire.agents.gossip.core.serf.queries import (
 )
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NODE_TAGS, emit_tags, parse_tags
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.errors import PodwireError, UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping

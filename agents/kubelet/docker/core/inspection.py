@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kubeclient.meta import format_time
+from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.docker.core.record import DockerContainer

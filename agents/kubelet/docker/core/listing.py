@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.kubelet.docker.core.record import SHORT_ID
-from podwire.emulator.shell.commands.kubectl.core.tabwriter import TabWriter
+from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import TabWriter
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

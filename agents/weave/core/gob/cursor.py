@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.errors import WireError
+from podwire.emulator.base.errors import WireError
 
 # Elements of all slices and maps of one stream, since an octet can become an object of hundreds:
 # the topology of 500 peers has 250,000 connections.  Go has no limit.

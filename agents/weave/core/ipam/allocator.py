@@ -28,7 +28,7 @@ from podwire.agents.weave.core.ipam.ring import Ring, RingError, TakenOverError
 from podwire.agents.weave.core.ipam.storage import Address, Stored, emit_stored, parse_stored
 from podwire.agents.weave.core.ipam.vote import Vote
 from podwire.agents.weave.core.mesh.names import find_name, format_name
-from podwire.emulator.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     import random

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.core.ipam.space import Space
-from podwire.emulator.addr import format_ip
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.weave.core.ipam.storage import Address
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 
 class Holdings:

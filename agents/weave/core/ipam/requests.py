@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from podwire.emulator.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.weave.core.ipam.storage import Address
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
     # Called with None, or with the reason why not.
     Answer = Callable[["AddressError | None"], None]

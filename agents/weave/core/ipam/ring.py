@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.weave.core.channel import MeshError
 from podwire.agents.weave.core.ipam.messages import AddressRange, Entry, RingState
 from podwire.agents.weave.core.mesh.names import describe, format_name
-from podwire.emulator.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     import random

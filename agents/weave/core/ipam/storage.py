@@ -18,8 +18,8 @@ from podwire.agents.weave.core.ipam.messages import (
     RingState,
 )
 from podwire.agents.weave.core.mesh.names import format_name
-from podwire.emulator.addr import format_ip, parse_ip
-from podwire.emulator.errors import UsageError
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

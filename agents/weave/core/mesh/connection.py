@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.weave.core.channel import Peer
     from podwire.agents.weave.core.mesh.sleeve import SleeveLink
-    from podwire.emulator.netstack.timers import Timer, Timers
+    from podwire.emulator.net.stack.timers import Timer, Timers
 
 # For the header, from the moment the TCP connection is there.
 HEADER_S: Final = 10.0

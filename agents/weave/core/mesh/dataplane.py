@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.mesh import oversize
 from podwire.agents.weave.core.mesh.switch import Switch
-from podwire.emulator.wire.ethernet import HEADER_LEN
-from podwire.emulator.wire.sleeve import NAME_SIZE, MeshFrame
+from podwire.emulator.net.wire.ethernet import HEADER_LEN
+from podwire.emulator.net.wire.sleeve import NAME_SIZE, MeshFrame
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -32,8 +32,8 @@ from podwire.agents.weave.core.mesh.sleeve_start import OVERLAY, start_sleeve
 from podwire.agents.weave.core.mesh.targets import Address, Link, Targets
 from podwire.agents.weave.core.mesh.topology import Topology
 from podwire.agents.weave.core.mesh.topology_channel import TopologyChannel
-from podwire.emulator.addr import parse_ip
-from podwire.emulator.netstack.timers import Timers
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.timers import Timers
 
 if TYPE_CHECKING:
     import random
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.channel import Channel, ChannelSender
     from podwire.agents.weave.core.mesh.events import Event
     from podwire.agents.weave.core.mesh.settings import MeshSettings
-    from podwire.emulator.netstack.timers import Timer
+    from podwire.emulator.net.stack.timers import Timer
 
 GOSSIP_S: Final = 30.0
 # Changes of the own record are collected for so long; then unreachable peers are forgotten too.

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from podwire.agents.weave.core.channel import MeshError
-from podwire.emulator.addr import format_mac
+from podwire.emulator.net.addr import format_mac
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from podwire.emulator.errors import WireError
-from podwire.emulator.wire import icmpv4, ipv4
-from podwire.emulator.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
 
 # What an ICMP error quotes: an IP header with options and 8 octets (RFC 792).
 _QUOTED = 68

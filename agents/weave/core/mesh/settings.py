@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from podwire.emulator.addr import Prefix
+    from podwire.emulator.net.addr import Prefix
 
 PORT: Final = 6783
 

@@ -1,8 +1,8 @@
 """Sleeve: frames to a neighbour in UDP datagrams, and the heartbeats that show that they arrive.
 
-A datagram (``emulator/wire/sleeve.py``) has up to 100 frames, each with the names of the peer it
-entered the mesh at and of the one it is for.
-Frames without MAC addresses and type are the protocol's own.  Their answers come over TCP.
+A datagram (``emulator/net/wire/sleeve.py``) has up to 100 frames, each with the names of the peer
+it entered the mesh at and of the one it is for. Frames without MAC addresses and type are the
+protocol's own.  Their answers come over TCP.
 """
 
 from __future__ import annotations
@@ -10,13 +10,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.mesh.ciphers import OVERHEAD, Cipher
-from podwire.emulator.wire.ethernet import HEADER_LEN
-from podwire.emulator.wire.sleeve import FRAME_HEADER, NAME_SIZE, MeshFrame, parse_frames
+from podwire.emulator.net.wire.ethernet import HEADER_LEN
+from podwire.emulator.net.wire.sleeve import FRAME_HEADER, NAME_SIZE, MeshFrame, parse_frames
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.netstack.timers import Timer, Timers
+    from podwire.emulator.net.stack.timers import Timer, Timers
 
 UDP_IP_HEADERS: Final = 28
 SEQUENCE_SIZE: Final = 8

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.wire.sleeve import MeshFrame
+from podwire.emulator.net.wire.sleeve import MeshFrame
 
 if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.routes import Routes

@@ -1,0 +1,1 @@
+"""The kubelet's HTTP API: logs, exec, attach, port forwarding and proxies."""

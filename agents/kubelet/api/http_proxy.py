@@ -1,0 +1,111 @@
+"""The kubelet's part of ``…/proxy/…``: forwards HTTP requests into the emulated network.
+
+The API server has no address there, so it sends the request to the kubelet of the pod's node, which
+fetches ``/proxy/http/10.2.3.4/80/path`` from the node's own network namespace.
+"""
+
+from __future__ import annotations
+
+import base64
+import ssl
+from typing import TYPE_CHECKING, Final
+
+import aiohttp
+from aiohttp import web
+from yarl import URL
+
+from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
+from podwire.emulator.net.aio.stack_http import StackConnector
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.aio.stack import StackNetwork
+
+# Headers for a single connection (RFC 9110 section 7.6.1), or set again by the next hop.
+HOP_BY_HOP: Final = frozenset(
+    (
+        *("connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te"),
+        *("trailer", "transfer-encoding", "upgrade", "content-length", "content-encoding"),
+    )
+)
+CONNECT_TIMEOUT_S: Final = 10.0
+# Between API server and kubelet: see agents/apiserver/httpproxy.py.
+SERVER_NAME: Final = "Podwire-Server-Name"
+AUTHORITIES: Final = "Podwire-Authorities"
+UNREACHED: Final = "Podwire-Unreached"
+
+
+class HttpProxy:
+    """Forwards requests from one network namespace."""
+
+    def __init__(self, network: StackNetwork) -> None:
+        self._network = network
+        self._session: aiohttp.ClientSession | None = None
+
+    async def close(self) -> None:
+        """Close all connections."""
+        if self._session is not None:
+            await self._session.close()
+
+    async def serve(self, request: web.Request) -> web.StreamResponse:
+        """Forward a request and its response; 503 with the reason if there is none."""
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                connector=StackConnector(self._network, limit=0, force_close=True),
+                timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                skip_auto_headers=("Accept", "User-Agent"),
+            )
+        info = request.match_info
+        authority = f"{info['host']}:{info['port']}"
+        raw_path = request.raw_path.split("/", 5)[5] if request.raw_path.count("/") > 4 else ""
+        url = URL(f"{info['scheme']}://{authority}/{raw_path}", encoded=True)
+        headers = {
+            name: value
+            for name, value in request.headers.items()
+            if name.lower() not in HOP_BY_HOP and name.lower() not in ("authorization", "host")
+        }
+        if request.content_length is not None:
+            headers["Content-Length"] = str(request.content_length)
+        body = request.content if request.can_read_body else None
+        response = web.StreamResponse()
+        try:
+            # Only the certificates of webhooks are checked.
+            name = headers.pop(SERVER_NAME, None)
+            pieces = "".join(request.headers.getall(AUTHORITIES, ()))
+            headers.pop(AUTHORITIES, None)
+            async with self._session.request(
+                request.method,
+                url,
+                headers=headers,
+                data=body,
+                allow_redirects=False,
+                ssl=False if name is None else trusting(base64.b64decode(pieces)),
+                server_hostname=name,
+            ) as answer:
+                response.set_status(answer.status, answer.reason)
+                for name, value in answer.headers.items():
+                    if name.lower() not in HOP_BY_HOP:
+                        response.headers.add(name, value)
+                await response.prepare(request)
+                async for piece in answer.content.iter_any():
+                    await response.write(piece)
+                await response.write_eof()
+                return response
+        except (aiohttp.ClientError, ssl.SSLError, TimeoutError) as error:
+            if response.prepared:
+                # The status was sent already, so the error can only be shown by closing the
+                # connection.
+                raise ConnectionResetError(f"the response was interrupted: {error}") from None
+            cause = why_not_trusted(error) or cause_of(error, authority)
+            text = f"error trying to reach service: {cause}"
+            raise web.HTTPServiceUnavailable(text=text, headers={UNREACHED: "true"}) from None
+
+
+def cause_of(error: Exception, authority: str) -> str:
+    """Why there is no connection, as Go says it."""
+    inner = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
+    if isinstance(inner, ConnectionRefusedError):
+        return f"dial tcp {authority}: connect: connection refused"
+    if isinstance(inner, TimeoutError):
+        return f"dial tcp {authority}: i/o timeout"
+    return str(inner) or type(inner).__name__

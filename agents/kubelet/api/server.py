@@ -1,0 +1,377 @@
+"""The kubelet's API on port 10250: logs, exec, attach, port-forward, proxy, pods, health.
+
+Clients must send the bearer token of the configuration; otherwise every path but /healthz is 401.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import hashlib
+import hmac
+import os
+import ssl
+from typing import TYPE_CHECKING, Any
+
+from aiohttp import web
+
+from podwire.agents.kubelet.api.exec_stream import Window, serve_streams
+from podwire.agents.kubelet.api.http_proxy import HttpProxy
+from podwire.agents.kubelet.api.port_forward import serve_port_forward
+from podwire.agents.kubelet.api.tunnel import serve_tunnel
+from podwire.agents.kubelet.core.texts import exec_failed
+from podwire.agents.kubelet.logs import LogOptions, read_log
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.meta import parse_time
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from podwire.agents.kubelet.config import KubeletConfig
+    from podwire.agents.kubelet.container import Broadcast, Container
+    from podwire.agents.kubelet.meter import Meter
+    from podwire.agents.kubelet.worker import PodWorker
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.host.sockets.guard import Guard, GuardedSocket
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.workloads.context import ByteSink
+
+    Find = Callable[[str, str], PodWorker | None]
+    Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+
+SHUTDOWN_S = 0.5
+# Connections that the kernel queues until they are accepted.
+BACKLOG = 128
+
+
+class KubeletServer:
+    """Serves the API; ``find(namespace, name)`` returns the worker of a pod."""
+
+    def __init__(
+        self,
+        config: KubeletConfig,
+        clock: Clock,
+        find: Find,
+        pods: Callable[[], list[Mapping[str, Any]]],
+        network: StackNetwork,
+        guard: Guard,
+        meter: Meter,
+    ) -> None:
+        self._config = config
+        self._guard = guard
+        self._clock = clock
+        self._find = find
+        self._pods = pods
+        self._meter = meter
+        self._network = network
+        self._proxy = HttpProxy(network)
+        self._runner: web.AppRunner | None = None
+        self._socket: GuardedSocket | None = None
+        self._tls: ssl.SSLContext | None = None
+        self.port = config.listen_port
+
+    def start(self) -> None:
+        """Listen; raises UsageError if the address is in use or the certificate is invalid.
+
+        Without ``listen_host`` there is no server.
+        """
+        config = self._config
+        if not config.listen_host:
+            return
+        self._tls = _tls(config)
+        try:
+            self._socket = self._guard.listen(config.listen_host, config.listen_port, "the kubelet")
+            self._socket.tls = self._tls
+            self._socket.listen(BACKLOG)
+        except OSError as error:
+            raise UsageError(
+                f"kubelet {config.node_name}: cannot listen on "
+                f"{config.listen_host}:{config.listen_port}: {error.strerror}; "
+                "is another node running here?"
+            ) from None
+        self.port = self._socket.getsockname()[1]
+
+    async def run(self) -> None:
+        """Start the HTTP server with the first connection; run until cancelled.
+
+        Most nodes never get a connection, and so save the HTTP server's 1 MiB of memory.
+        """
+        if self._socket is None:
+            return
+        await _readable(self._socket)
+        # Without cancellation, a disconnected client would go unnoticed while it follows a quiet
+        # log.
+        self._runner = web.AppRunner(
+            self._application(),
+            access_log=None,
+            shutdown_timeout=SHUTDOWN_S,
+            handler_cancellation=True,
+        )
+        await self._runner.setup()
+        await web.SockSite(self._runner, self._socket, ssl_context=self._tls).start()
+
+    async def close(self) -> None:
+        """Stop listening and close all connections."""
+        await self._proxy.close()
+        if self._runner is not None:
+            await self._runner.cleanup()
+        if self._socket is not None:
+            self._socket.close()
+
+    def _application(self) -> web.Application:
+        app = web.Application(middlewares=[self._authenticate])
+        app.router.add_get("/healthz", self._healthz)
+        app.router.add_get("/pods", self._list)
+        app.router.add_get("/runningpods/", self._list)
+        app.router.add_get("/stats/summary", self._stats)
+        app.router.add_get("/containerLogs/{ns}/{pod}/{container}", self._logs)
+        for verb, handler in (("exec", self._exec), ("attach", self._attach)):
+            app.router.add_route("*", f"/{verb}/{{ns}}/{{pod}}/{{container}}", handler)
+            app.router.add_route("*", f"/{verb}/{{ns}}/{{pod}}/{{uid}}/{{container}}", handler)
+        app.router.add_route("*", "/portForward/{ns}/{pod}", self._port_forward)
+        app.router.add_route("*", "/portForward/{ns}/{pod}/{uid}", self._port_forward)
+        path = "/proxy/{scheme:https?}/{host}/{port:[0-9]+}"
+        app.router.add_route("*", path, self._proxy.serve)
+        app.router.add_route("*", path + "/{path:.*}", self._proxy.serve)
+        app.router.add_get("/tunnel/{host}/{port:[0-9]+}", self._tunnel)
+        return app
+
+    @web.middleware
+    async def _authenticate(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        if self._config.token and request.path != "/healthz":
+            given = request.headers.get("Authorization", "")
+            if not hmac.compare_digest(given.encode(), f"Bearer {self._config.token}".encode()):
+                return web.Response(status=401, text="Unauthorized")
+        if self._config.until_reachable is not None:
+            await self._config.until_reachable()
+        return await handler(request)
+
+    async def _healthz(self, request: web.Request) -> web.StreamResponse:
+        return web.Response(text="ok")
+
+    async def _list(self, request: web.Request) -> web.StreamResponse:
+        return web.json_response(
+            {"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": self._pods()}
+        )
+
+    async def _stats(self, request: web.Request) -> web.StreamResponse:
+        return web.json_response(self._meter.summary())
+
+    def _worker(self, request: web.Request) -> PodWorker:
+        namespace, name = request.match_info["ns"], request.match_info["pod"]
+        worker = self._find(namespace, name)
+        if worker is None:
+            raise web.HTTPNotFound(text=f'pod "{name}" not found\n')
+        return worker
+
+    async def _logs(self, request: web.Request) -> web.StreamResponse:
+        worker, name = self._worker(request), request.match_info["container"]
+        pod = worker.pod
+        if all(each.name != name for each in pod.all_containers):
+            raise web.HTTPNotFound(text=f'container "{name}" not found in pod "{pod.name}"\n')
+        previous = request.query.get("previous") in ("true", "1")
+        log = worker.logs.find(name, previous=previous)
+        if log is None:
+            state = worker.record.container(name)
+            if previous:
+                raise web.HTTPBadRequest(
+                    text=f'previous terminated container "{name}" in pod "{pod.name}" not found\n'
+                )
+            raise web.HTTPBadRequest(
+                text=f'container "{name}" in pod "{pod.name}" is waiting to start: '
+                f"{_why(state.reason or pod.creating_reason, state.message)}\n"
+            )
+        options = _log_options(request.query, self._clock.time())
+        response = web.StreamResponse(headers={"Content-Type": "text/plain"})
+        # The client may disconnect at any time.
+        with contextlib.suppress(ConnectionError):
+            await response.prepare(request)
+            async for data in read_log(log, options, self._clock):
+                await response.write(data)
+            await response.write_eof()
+        return response
+
+    def _container(self, request: web.Request) -> tuple[Container | None, str]:
+        worker, name = self._worker(request), request.match_info["container"]
+        container = worker.containers.get(name)
+        if container is not None:
+            return container, ""
+        if all(each.name != name for each in worker.pod.all_containers):
+            return None, f'container "{name}" not found in pod "{worker.pod.name}"'
+        if request.path.startswith("/attach/"):
+            full = f"{worker.pod.name}_{worker.pod.namespace}"
+            return None, f"unable to upgrade connection: container {name} not found in pod {full}"
+        return None, f'unable to upgrade connection: container not found ("{name}")'
+
+    async def _exec(self, request: web.Request) -> web.StreamResponse:
+        query = request.query
+        command = query.getall("command", [])
+        container, failure = self._container(request)
+        if not command:
+            raise web.HTTPBadRequest(text="you must specify at least 1 command\n")
+        if container is not None and not container.can_execute(command[0]):
+            identity = f"{container.container_id} {self._clock.time()}"
+            failure = exec_failed(command[0], hashlib.sha256(identity.encode()).hexdigest())
+        stdin, tty = _on(query, "stdin", "input"), _on(query, "tty")
+        window = Window() if container is not None and container.has_terminals else None
+
+        async def session(
+            reader: asyncio.StreamReader | None,
+            stdout: ByteSink,
+            stderr: ByteSink,
+            interrupt: asyncio.Event,
+        ) -> int:
+            assert container is not None
+            code = await container.execute(
+                command,
+                stdin=reader,
+                stdout=stdout,
+                stderr=stderr,
+                interrupt=interrupt,
+                tty=tty,
+                window=window,
+            )
+            return code & 255
+
+        return await serve_streams(
+            request, session, stdin=stdin, tty=tty, failure=failure, window=window
+        )
+
+    async def _port_forward(self, request: web.Request) -> web.StreamResponse:
+        worker = self._worker(request)
+        if worker.sandbox is None:
+            text = f'unable to forward: pod "{worker.pod.name}" has no sandbox\n'
+            raise web.HTTPNotFound(text=text)
+        return await serve_port_forward(request, worker.sandbox)
+
+    async def _tunnel(self, request: web.Request) -> web.StreamResponse:
+        return await serve_tunnel(request, self._network)
+
+    async def _attach(self, request: web.Request) -> web.StreamResponse:
+        container, failure = self._container(request)
+        stdin, tty = _on(request.query, "stdin", "input"), _on(request.query, "tty")
+        window = None
+        if container is not None and container.has_terminals:
+            window = Window()
+            container.show_in(window)
+
+        async def session(
+            reader: asyncio.StreamReader | None,
+            stdout: ByteSink,
+            stderr: ByteSink,
+            interrupt: asyncio.Event,
+        ) -> int:
+            assert container is not None
+            async with asyncio.TaskGroup() as group:
+                copies = [
+                    group.create_task(
+                        _copy(container.stdout, stdout, redraws=tty), name="attach.stdout"
+                    ),
+                    group.create_task(_copy(container.stderr, stderr), name="attach.stderr"),
+                ]
+                feeder = None
+                if reader is not None and container.input is not None:
+                    feeder = group.create_task(_feed(reader, container), name="attach.stdin")
+                await asyncio.wait(copies)
+                if feeder is not None:
+                    feeder.cancel()
+            return 0
+
+        return await serve_streams(
+            request, session, stdin=stdin, tty=tty, failure=failure, window=window
+        )
+
+
+async def _copy(source: Broadcast, sink: ByteSink, *, redraws: bool = False) -> None:
+    queue = source.attach(redraws=redraws)
+    try:
+        while (data := await queue.get()) is not None:
+            sink.write(data)
+            await sink.drain()
+    except BrokenPipeError:
+        return
+    finally:
+        source.detach(queue)
+
+
+async def _feed(reader: asyncio.StreamReader, container: Container) -> None:
+    """Pass on the input of one client; without ``stdinOnce`` others may follow it."""
+    assert container.input is not None
+    try:
+        while data := await reader.read(4096):
+            container.input.write(data)
+            await container.input.drain()
+    except BrokenPipeError:
+        return  # the only client has left before
+    finally:
+        if container.spec.stdin_once:
+            container.input.close_write()
+
+
+def _on(query: Mapping[str, str], *names: str) -> bool:
+    return any(query.get(name) in ("true", "1") for name in names)
+
+
+def _log_options(query: Mapping[str, str], now: float) -> LogOptions:
+    def number(name: str) -> int | None:
+        text = query.get(name)
+        if text is None or text == "":
+            return None
+        if not text.lstrip("-").isdigit():
+            raise web.HTTPBadRequest(text=f"invalid {name}: {text!r}\n")
+        return max(0, int(text)) if int(text) >= 0 else None
+
+    since_s = float(number("sinceSeconds") or 0)
+    if since_time := parse_time(query.get("sinceTime")):
+        since_s = max(0.001, now - since_time)
+    return LogOptions(
+        follow=_on(query, "follow"),
+        timestamps=_on(query, "timestamps"),
+        tail_lines=number("tailLines"),
+        since_s=since_s,
+        limit_bytes=number("limitBytes"),
+    )
+
+
+def _why(reason: str, message: str) -> str:
+    if reason in ("ErrImagePull", "ImagePullBackOff"):
+        return "trying and failing to pull image"
+    return message or reason
+
+
+async def _readable(listener: socket.socket) -> None:
+    """Wait for a connection."""
+    loop, called = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(listener, called.set)
+    try:
+        await called.wait()
+    finally:
+        loop.remove_reader(listener)
+
+
+def _tls(config: KubeletConfig) -> ssl.SSLContext | None:
+    if not config.tls_cert:
+        return None
+    try:
+        return server_context(config.tls_cert, config.tls_key)
+    except (OSError, ssl.SSLError) as error:
+        raise UsageError(
+            f"kubelet {config.node_name}: certificate {config.tls_cert}: {error}"
+        ) from None
+
+
+def server_context(cert: str, key: str) -> ssl.SSLContext:
+    """The TLS context for a certificate; processes share one that was made before their fork.
+
+    Raises OSError or SSLError if the files cannot be used.
+    """
+    return _server_context(cert, key, os.stat(cert).st_mtime_ns)
+
+
+@functools.lru_cache(maxsize=1)
+def _server_context(cert: str, key: str, _changed_ns: int) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(cert, key)
+    return context

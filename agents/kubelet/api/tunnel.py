@@ -1,0 +1,42 @@
+"""``/tunnel/HOST/PORT``: a connection into the emulated network, for the API server.
+
+What goes through it is between the API server and the program at its other end, mostly TLS.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from aiohttp import web
+
+from podwire.agents.kubelet.api.http_proxy import CONNECT_TIMEOUT_S, cause_of
+from podwire.emulator.net.aio.relay import join
+from podwire.emulator.net.aio.taken_over import taken_over
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.aio.stack import StackNetwork
+
+# The only protocol beside WebSocket that aiohttp lets a connection change to.
+PROTOCOL: Final = "tcp"
+_ACCEPTED: Final = (
+    b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
+)
+
+
+async def serve_tunnel(request: web.Request, network: StackNetwork) -> web.StreamResponse:
+    """Connect, and carry bytes until one side ends; 503 with the reason if it fails."""
+    if request.headers.get("Upgrade", "").lower() != PROTOCOL:
+        raise web.HTTPBadRequest(text=f"a tunnel requires the header Upgrade: {PROTOCOL}")
+    host, port = request.match_info["host"], int(request.match_info["port"])
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            far = await network.open_connection(host, port)
+    except OSError as error:
+        raise web.HTTPServiceUnavailable(text=cause_of(error, f"{host}:{port}")) from None
+    try:
+        async with taken_over(request, _ACCEPTED) as near:
+            await join(near, far)
+    finally:
+        far[1].close()
+    raise AssertionError("the connection is no longer HTTP")

@@ -1,0 +1,1 @@
+"""The gateway stack: how a node reaches the host, and how the host reaches the node."""

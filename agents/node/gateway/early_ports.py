@@ -1,0 +1,66 @@
+"""Opens a node's NodePorts again in the first moments of a restart.
+
+Clients that connect then wait until the rules are there.  Otherwise they would be refused for as
+long as the node starts, which on a busy machine takes most of a second.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.files.kept_file import KeptFile
+from podwire.emulator.host.sockets.guard import FOR_ALL
+from podwire.emulator.host.sockets.listener import listen_tcp
+
+if TYPE_CHECKING:
+    import logging
+    import socket
+    from collections.abc import Iterable
+    from pathlib import Path
+
+FILE: Final = "var/lib/kube-proxy/node-ports.json"
+# How long clients wait for the first rules; without an API server there are none.
+HOLD_S: Final = 10.0
+
+
+class EarlyPorts:
+    """The TCP ports of the last start, and of the next."""
+
+    def __init__(self, root: Path, host: str, log: logging.Logger) -> None:
+        """Listen on ``host`` at the ports that are stored below the node's ``root``."""
+        self._file = KeptFile(root / FILE, log)
+        self._stored = self._read()
+        self._sockets: dict[int, socket.socket] = {}
+        for port in self._stored:
+            with contextlib.suppress(OSError):  # another program has it
+                self._sockets[port] = listen_tcp(host, port, guard=FOR_ALL)
+        if self._sockets:
+            asyncio.get_running_loop().call_later(HOLD_S, self.close)
+
+    def _read(self) -> tuple[int, ...]:
+        try:
+            ports = json.loads(self._file.path.read_text())
+            return tuple(port for port in ports if type(port) is int and 0 < port < 65536)
+        except (OSError, ValueError, TypeError):  # none, or a damaged file
+            return ()
+
+    def take(self, port: int) -> socket.socket | None:
+        """A listening socket, whose clients the caller serves from now on."""
+        return self._sockets.pop(port, None)
+
+    def keep(self, ports: Iterable[int]) -> None:
+        """Store the ports that there are now, and close the others."""
+        wanted = tuple(sorted(ports))
+        for port in [port for port in self._sockets if port not in wanted]:
+            self._sockets.pop(port).close()
+        if wanted != self._stored:
+            self._stored = wanted
+            self._file.write(json.dumps(wanted))
+
+    def close(self) -> None:
+        """Refuse the clients that still wait."""
+        while self._sockets:
+            self._sockets.popitem()[1].close()

@@ -1,0 +1,67 @@
+"""The ports of a node that programs on the host can reach.
+
+They are those of Services, of pods (hostPort, hostNetwork) and of the pod network.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.agents.kubeproxy.core.ruleset import NodePort
+    from podwire.agents.kubeproxy.daemon import ExternalPort
+    from podwire.agents.node.gateway.early_ports import EarlyPorts
+    from podwire.agents.node.gateway.node_ports import NodePorts
+
+
+class HostPorts:
+    """Opens ports as kube-proxy reports them, for everybody, and others for the cluster's user."""
+
+    def __init__(self, sockets: NodePorts, early: EarlyPorts) -> None:
+        self._sockets = sockets
+        self._early = early
+        self._node_ports: tuple[NodePort, ...] = ()
+        self._external: tuple[ExternalPort, ...] = ()
+        self._of_pods: tuple[tuple[str, int], ...] = ()
+        self._of_network: tuple[tuple[str, int], ...] = ()
+
+    def set_node_ports(self, ports: tuple[NodePort, ...]) -> None:
+        """Services have these NodePorts."""
+        self._node_ports = ports
+        self._early.keep(each.port for each in ports if each.protocol.lower() == "tcp")
+        self._open()
+
+    def set_external_ports(self, ports: tuple[ExternalPort, ...]) -> None:
+        """Services have the node's address as an external one, or a load balancer's."""
+        self._external = ports
+        self._open()
+
+    def set_pod_ports(self, ports: Iterable[tuple[str, int]]) -> None:
+        """Pods have these ports of the node."""
+        self._of_pods = tuple(ports)
+        self._open()
+
+    def set_network_ports(self, ports: Iterable[tuple[str, int]]) -> None:
+        """The pod network has these servers."""
+        self._of_network = tuple(ports)
+        self._open()
+
+    def _open(self) -> None:
+        wanted = {(each.protocol.lower(), each.port) for each in self._node_ports}
+        wanted |= {(each.protocol, each.port) for each in self._external if not each.ip}
+        wanted |= {*self._of_pods}
+        self._sockets.set_ports(wanted, guarded=self._of_network)
+
+    def external_services(self) -> list[dict[str, Any]]:
+        """The Services at external addresses, with the port of the host that leads there."""
+        return [
+            {
+                **each._asdict(),
+                "real_port": self._sockets.real_port(
+                    each.protocol, each.node_port if each.ip else each.port
+                ),
+            }
+            for each in self._external
+        ]

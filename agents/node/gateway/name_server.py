@@ -1,0 +1,170 @@
+"""The name server that nodes find in their /etc/resolv.conf: the gateway's.
+
+It knows the cluster's machines by name, as the name servers of virtual machines and of Docker do.
+It refuses names outside the cluster at once, so that nobody waits for them; with ``externalDNS`` it
+passes them on to the name servers of the host's network.  Of names like ``web`` or ``web.default``,
+for which programs ask at the end of their search list, it says that there are none, as the Internet
+does: whoever has mistyped a Service must see that it does not exist.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.addr import parse_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.agents.node.gateway.host_resolver import HostResolver
+    from podwire.emulator.net.aio.stack import StackNetwork, StackServer
+    from podwire.emulator.net.aio.stack_transport import StackDatagramTransport
+
+PORT: Final = 53
+_HEADER_BYTES: Final = 12
+_MAX_LABEL_BYTES: Final = 63
+_RESPONSE: Final = 0x80
+# The type A and the class IN, as a question ends.
+_ADDRESS: Final = b"\0\1\0\1"
+# Nodes come and go.
+_MACHINE_TTL_S: Final = 10
+_SERVER_FAILURE, _NO_SUCH_NAME, _REFUSED = 2, 3, 5
+# Top-level domains have letters only (RFC 3696), or are xn--…; of words, these will never be one.
+# In ``arpa`` are the names of addresses: those of pods without a name have none.
+_NO_DOMAINS: Final = frozenset(
+    b"arpa default example internal invalid local localhost svc test".split()
+)
+# A connection is closed that sends no question in this time.
+READ_TIMEOUT_S: Final = 5.0
+# Questions that wait for the host's servers; more are refused.
+MAX_WAITING: Final = 100
+
+
+class NameServer(asyncio.DatagramProtocol):
+    """Serves UDP and TCP; without a ``host`` it refuses names outside the cluster.
+
+    ``machine`` gives the address of a machine by its name, "" if there is none.
+    """
+
+    def __init__(
+        self, network: StackNetwork, host: HostResolver | None, machine: Callable[[str], str]
+    ) -> None:
+        self._network = network
+        self._machine = machine
+        self._host = host
+        self._waiting = 0
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._connections: set[asyncio.StreamWriter] = set()
+        self._udp: StackDatagramTransport | None = None
+        self._tcp: StackServer | None = None
+
+    async def start(self, address: str) -> None:
+        """Listen at the gateway's address."""
+        local = (address, PORT)
+        self._udp, _ = await self._network.create_datagram_endpoint(lambda: self, local_addr=local)
+        self._tcp = await self._network.start_server(self._serve, *local)
+
+    def close(self) -> None:
+        """Stop; questions that wait get no answer."""
+        for each in (self._udp, self._tcp, *self._connections):
+            if each is not None:
+                each.close()
+        for task in self._tasks:
+            task.cancel()
+
+    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+        if not _is_query(data) or self._udp is None:
+            return
+        if (answer := self._answer_alone(data)) is not None:
+            self._udp.sendto(answer, addr)
+            return
+        later = self._answer_later(self._udp, data, addr)
+        task = asyncio.get_running_loop().create_task(later, name="dns.host")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _answer_later(
+        self, udp: StackDatagramTransport, query: bytes, addr: tuple[str, int]
+    ) -> None:
+        udp.sendto(await self._answer(query, tcp=False), addr)
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Answer by TCP, which clients use for what is too long for UDP: one after another."""
+        self._connections.add(writer)
+        with contextlib.suppress(OSError, asyncio.IncompleteReadError):
+            while True:
+                async with asyncio.timeout(READ_TIMEOUT_S):
+                    query = await reader.readexactly(int.from_bytes(await reader.readexactly(2)))
+                if not _is_query(query):
+                    break
+                answer = await self._answer(query, tcp=True)
+                writer.write(len(answer).to_bytes(2) + answer)
+                await writer.drain()
+        self._connections.discard(writer)
+        writer.close()
+
+    async def _answer(self, query: bytes, *, tcp: bool) -> bytes:
+        if (own := self._answer_alone(query)) is not None or self._host is None:
+            return own or _refusal(query)
+        self._waiting += 1
+        try:
+            answer = await self._host.ask(query, tcp=tcp)
+        finally:
+            self._waiting -= 1
+        return answer or _without_answer(query, _SERVER_FAILURE)
+
+    def _answer_alone(self, query: bytes) -> bytes | None:
+        """The answer that needs nobody else; None if the host's servers are to be asked."""
+        labels, end = _read_name(query)
+        if len(labels) == 1 and (ip := self._machine(labels[0].decode("latin-1"))):
+            return _with_address(query, end, parse_ip(ip))
+        if self._host is None or self._waiting >= MAX_WAITING:
+            return _refusal(query)
+        return None
+
+
+def _is_query(data: bytes) -> bool:
+    return len(data) >= _HEADER_BYTES and not data[2] & _RESPONSE
+
+
+def _refusal(query: bytes) -> bytes:
+    """The answer without the host's servers."""
+    return _without_answer(query, _NO_SUCH_NAME if _is_nowhere(query) else _REFUSED)
+
+
+def _read_name(query: bytes) -> tuple[list[bytes], int]:
+    """The labels of the name that is asked for, and where they end."""
+    labels, at = list[bytes](), _HEADER_BYTES
+    while at < len(query) and 0 < query[at] <= _MAX_LABEL_BYTES:
+        labels.append(query[at + 1 : at + 1 + query[at]].lower())
+        at += 1 + query[at]
+    return labels, at + 1
+
+
+def _is_nowhere(query: bytes) -> bool:
+    """Whether no top-level domain can have the name that is asked for."""
+    labels, _ = _read_name(query)
+    if not labels:
+        return False
+    last = labels[-1]
+    can_be_domain = last.isalpha() or last.startswith(b"xn--")
+    return len(labels) == 1 or not can_be_domain or last in _NO_DOMAINS
+
+
+def _with_address(query: bytes, end: int, ip: int) -> bytes:
+    """The answer for a machine's name, which ends at ``end``: it has an address of IPv4 alone."""
+    question = query[_HEADER_BYTES : end + len(_ADDRESS)]
+    count = int(question.endswith(_ADDRESS))
+    flags = bytes([query[2] | _RESPONSE, 0])
+    header = query[:2] + flags + b"\0\1" + count.to_bytes(2) + bytes(4)
+    # The name again, as a pointer to that in the question.
+    name = (0xC000 | _HEADER_BYTES).to_bytes(2)
+    record = name + _ADDRESS + _MACHINE_TTL_S.to_bytes(4) + b"\0\4" + ip.to_bytes(4)
+    return header + question + record * count
+
+
+def _without_answer(query: bytes, rcode: int) -> bytes:
+    """The query as its own reply, with nothing but an error."""
+    return query[:2] + bytes([query[2] | _RESPONSE, rcode]) + query[4:]

@@ -1,0 +1,1 @@
+"""Utilities that every layer uses: errors, the clock, randomness, files and TLS."""

@@ -1,0 +1,1 @@
+"""Optimizations that depend on the internals of CPython."""

@@ -1,0 +1,1 @@
+"""Reading and writing files: atomic replacement, text encodings, YAML and caches."""

@@ -1,0 +1,87 @@
+"""Parses YAML that users write, with errors of one line that say where and why."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from typing import Any, Final
+
+import yaml
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.yamlloader import (
+    FastLoader,
+    FastUniqueLoader,
+    Loader,
+    RepeatedKeyError,
+    UniqueLoader,
+    check_structure,
+)
+
+# Values of one file: a cluster of 1,000 nodes has about 10,000.
+MAX_VALUES: Final = 100_000
+# Characters that look like a space but are none in YAML; chats, word processors and web pages
+# insert them.
+_SPECIAL_SPACE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u205f\u3000]")
+
+
+def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
+    """Return all documents of the text, None for an empty one; JSON is YAML, too.
+
+    Of a key that stands twice in a mapping the last value counts if ``repeated_keys`` are allowed.
+    Raises UsageError that begins with the position: ``line 3, column 5: …``.
+    """
+    fast, loader = (FastLoader, Loader) if repeated_keys else (FastUniqueLoader, UniqueLoader)
+    try:
+        check_structure(text, MAX_VALUES)
+        with contextlib.suppress(yaml.YAMLError):
+            return list(yaml.load_all(text, fast))
+        return list(yaml.load_all(text, loader))  # its errors say more
+    except yaml.YAMLError as error:
+        raise UsageError(_describe(error, text)) from None
+    except RecursionError:
+        raise UsageError("nested too deeply") from None
+    except (AttributeError, ValueError) as error:
+        # A value tagged as a date or a number that is none.
+        raise UsageError(f"invalid value for its YAML type: {error}; put it in quotes") from None
+
+
+def repeated_key(text: str) -> str:
+    """Where a mapping has a key twice, of whose values one would be ignored; "" if none has."""
+    try:
+        check_structure(text, MAX_VALUES)
+        list(yaml.load_all(text, FastUniqueLoader))
+    except RepeatedKeyError as error:
+        return _describe(error, text)
+    except (yaml.YAMLError, RecursionError, AttributeError, ValueError):
+        pass  # load_yaml says it
+    return ""
+
+
+def _describe(error: yaml.YAMLError, text: str) -> str:
+    position = getattr(error, "position", None)
+    problem = getattr(error, "problem", None) or " ".join(str(error).split())
+    if isinstance(position, int):  # a character that no YAML may have
+        line = text.count("\n", 0, position)
+        column = position - (text.rfind("\n", 0, position) + 1)
+        problem = problem.partition(' in "')[0]
+    else:
+        mark = getattr(error, "problem_mark", None)
+        if mark is None:
+            return problem
+        line, column = mark.line, mark.column
+    return f"line {line + 1}, column {column + 1}: {problem}{_cause(text, line)}"
+
+
+def _cause(text: str, last: int) -> str:
+    """Return a hint if the error has one of the common causes that are easy to miss."""
+    lines = text.split("\n")[: last + 1]
+    line = lines[-1]
+    if line.lstrip().startswith("```"):
+        return "; this line is Markdown syntax, remove it"
+    if "\t" in line[: len(line) - len(line.lstrip())]:
+        return "; indent with spaces, not with tabs"
+    for number, each in enumerate(lines, 1):
+        if _SPECIAL_SPACE.search(each.partition(" #")[0]):
+            return f"; line {number} has a no-break space, replace it with a regular space"
+    return ""

@@ -1,0 +1,76 @@
+"""What every role of a cluster (etcd, control plane, node) gets when it is started.
+
+A role is ``run_…(config, env)``: ``config`` is a frozen dataclass with everything it needs, ``env``
+a ``RoleEnv``.  It returns only when cancelled and raises when it fails.  A UsageError is a mistake
+of the operator (exit code 2): while the cluster starts it ends the start with its one line; later
+it counts as a crash, and the role is started again.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.notices import Notices
+from podwire.emulator.host.sockets.guard import Guard
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable
+
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.base.notices import ServerNotices
+
+
+def _ignore(info: str) -> None:
+    """The default of ``RoleEnv.on_ready``."""
+
+
+@dataclass(frozen=True, slots=True)
+class RoleEnv:
+    """Time, randomness, a log, and a way to report readiness.
+
+    A role's ``run_…(config, env)`` returns only when cancelled and raises when it fails; it calls
+    ``env.ready(info)`` once, as soon as clients can use it.
+    """
+
+    clock: Clock
+    rng: random.Random
+    log: logging.Logger = field(default_factory=lambda: logging.getLogger("podwire"))
+    on_ready: Callable[[str], None] = _ignore
+    notices: Notices = field(default_factory=Notices)
+    # Servers without credentials listen with it.
+    guard: Guard = field(default_factory=Guard)
+    # A node starts with many others, and is told when they are there: see ``node/gathering.py``.
+    gathers: bool = False
+
+    def ready(self, info: str = "") -> None:
+        """Report that clients can use this role; ``info`` is for the log."""
+        self.log.info("ready%s", f": {info}" if info else "")
+        self.on_ready(info)
+
+    def log_event(self, kind: str, what: object) -> None:
+        """Log an event for the user as ``kind: what``, summarized if there are many of a kind."""
+        self.notices.log_event(self.log, kind, what)
+
+    def log_routine(self, kind: str, what: object) -> None:
+        """The same for what is as it should be and has an Event, such as a pod's start.
+
+        A role in a terminal tells it.  The log files of a cluster would grow with each pod.
+        """
+        if self.notices.tells_routine:
+            self.log_event(kind, what)
+
+    def server(self, name: str) -> ServerNotices:
+        """Return the notices of a server: clients report there whether it answers."""
+        return self.notices.server(self.log, name)
+
+    def guarded_as(self, *, is_open: bool, option: str) -> RoleEnv:
+        """The same, with the guard open or not; ``option`` is the command that opens it."""
+        return replace(self, guard=Guard(self.log, is_open=is_open, option=option))
+
+    def child(self, name: str) -> RoleEnv:
+        """The environment for a part of this role: its own log name, no ``on_ready``."""
+        log = self.log.getChild(name)
+        return RoleEnv(self.clock, self.rng, log, notices=self.notices, guard=self.guard)

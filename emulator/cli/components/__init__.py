@@ -1,0 +1,1 @@
+"""Subcommands that run a single component in the foreground."""

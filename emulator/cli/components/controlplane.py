@@ -1,0 +1,97 @@
+"""podwire controlplane: run only API server, scheduler and controllers, in this terminal."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.cli.components.single_role import (
+    add_cluster_options,
+    check_ip,
+    cluster_plan,
+    join_cluster,
+    run_in_terminal,
+)
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    import argparse
+
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.sockets.control import Call
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_cluster_options(parser)
+    parser.add_argument(
+        "--bind-address",
+        metavar="IP",
+        help="address on which the API server listens (default: the address of --server)",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    from podwire.emulator.cluster.components.control_plane_role import controlplane_config
+    from podwire.emulator.cluster.state.credentials import renewal_note
+    from podwire.emulator.cluster.supervisor.launch import write_credentials
+
+    bind = args.bind_address and check_ip("--bind-address", args.bind_address)
+    plan = cluster_plan(args)
+    hosts = (bind or plan.api_host, plan.api_host)
+    with join_cluster(plan, "controlplane", *hosts) as (plan, directory):
+        credentials = write_credentials(plan)
+        config = controlplane_config(plan, credentials)
+        if bind:
+            apiserver = dataclasses.replace(config.apiserver, listen_host=bind)
+            config = dataclasses.replace(config, apiserver=apiserver)
+        print(f"kubeconfig: {plan.kubeconfig}", flush=True)
+        if credentials.ca_expired_at is not None:
+            print(renewal_note(credentials.ca_expired_at), flush=True)
+
+        async def role(env: RoleEnv) -> None:
+            await _serve(plan, config, env)
+
+        return run_in_terminal(role, "controlplane", directory)
+
+
+async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) -> None:
+    """Run the control plane, and the control socket that ``podwire status`` asks."""
+    from podwire.emulator.cluster.components.controlplane import run_controlplane
+    from podwire.emulator.host.sockets.control import ControlServer
+
+    serving = False
+
+    def ready(info: str) -> None:
+        nonlocal serving
+        serving = True
+        env.on_ready(info)
+
+    async def status(call: Call) -> dict[str, Any]:
+        return {**status_of(plan), "ready": serving}
+
+    control = ControlServer({"status": status}, env.log)
+    try:
+        env.log.info("using etcd at %s", ", ".join(plan.etcd_endpoints))
+        await control.start_unix(str(plan.socket("controlplane")))
+        await run_controlplane(config, dataclasses.replace(env, on_ready=ready))
+    finally:
+        await control.close()
+
+
+def status_of(plan: ClusterPlan) -> dict[str, Any]:
+    """What the control plane reports of itself and the cluster to ``podwire status``."""
+    spec = plan.spec
+    return {
+        "name": "controlplane",
+        "ip": format_ip(spec.control_plane_ip),
+        "underlay": plan.api_host,
+        "server": plan.server,
+        "pid": os.getpid(),
+        "network": spec.network.name,
+        "pod_cidr": str(spec.network.pod_cidr),
+        "service_cidr": str(spec.service_cidr),
+        "etcd_endpoints": list(plan.etcd_endpoints),
+    }

@@ -1,0 +1,166 @@
+"""Shared by the verbs that run a single role in this terminal (``controlplane``, ``node``).
+
+The roles of such a cluster find each other through one directory, so they need the same
+``PODWIRE_HOME`` and cluster name.  The control plane writes credentials there and nodes wait for
+them; every role has its control socket in ``run/``, where ``podwire status`` and other verbs find
+it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
+from podwire.emulator.cli.lifecycle.up import add_open_option, name_file_in_errors, read_file
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import make_plan, preferred_block
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S
+from podwire.emulator.cluster.supervisor.process import run_role
+from podwire.emulator.host.sockets.health import answering_health_checks
+from podwire.emulator.net.addr import is_port, parse_ip
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterator
+
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.supervisor.process import Role
+
+DEFAULT_ETCD: Final = "http://127.0.0.1:2379"
+
+
+def add_cluster_options(parser: argparse.ArgumentParser) -> None:
+    """Add the cluster file and the real addresses of etcd and the API server."""
+    parser.add_argument(
+        "file",
+        nargs="?",
+        metavar="cluster.yaml",
+        help="the cluster file; options override its fields (default: none)",
+    )
+    parser.add_argument(
+        "--cluster",
+        metavar="NAME",
+        help="name of the cluster (default: the cluster file's, or podwire)",
+    )
+    parser.add_argument(
+        "--network",
+        metavar="NAME",
+        help=f"pod network: {', '.join(networks.NAMES)} (default: the cluster file's, or "
+        f"{networks.DEFAULT})",
+    )
+    parser.add_argument(
+        "--etcd-endpoints",
+        metavar="URLS",
+        default=DEFAULT_ETCD,
+        help=f"comma-separated URLs of etcd (default: {DEFAULT_ETCD})",
+    )
+    add_etcd_access_options(parser)
+    add_open_option(parser)
+    parser.add_argument(
+        "--server",
+        metavar="HOST[:PORT]",
+        help="host address of the API server (default: derived from the cluster's name)",
+    )
+
+
+def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
+    """The plan of a cluster whose roles are started one by one; writes nothing."""
+    text = read_file(args.file)
+    endpoints, access = _endpoints(args.etcd_endpoints), etcd_access(args)
+    with name_file_in_errors(args.file):
+        spec = load_spec(
+            text,
+            name=args.cluster,
+            network=args.network,
+            etcd_endpoints=endpoints,
+            etcd_access=access,
+            is_open=args.open,
+        )
+    plan = make_plan(spec, cluster_directory(spec.name), preferred_block(spec.name))
+    if args.server is not None:
+        host, port = _server(args.server, plan.api_port)
+        plan = dataclasses.replace(plan, api_host=host, api_port=port)
+    return plan
+
+
+@contextlib.contextmanager
+def join_cluster(
+    plan: ClusterPlan, role: str, *hosts: str
+) -> Iterator[tuple[ClusterPlan, ClusterDirectory]]:
+    """Lock the cluster's directory for ``role``; other single roles of the cluster may hold it too.
+
+    Also locks the cluster's block of loopback addresses in the same way if one of ``hosts``, the
+    addresses this role uses, is in it.  Yields the plan with the folder of the control sockets.
+    Raises UsageError if ``podwire up`` runs this cluster, or another cluster uses the addresses.
+    """
+    directory = ClusterDirectory(plan.spec.name)
+    try:
+        directory.join([role, *plan.spec.roles()])
+        if any(map(plan.has_address, hosts)):
+            directory.share_block(plan.block)
+        yield dataclasses.replace(plan, sockets=directory.sockets), directory
+    finally:
+        directory.leave()
+
+
+def _endpoints(text: str) -> tuple[str, ...]:
+    """The URLs of ``--etcd-endpoints``; raises UsageError if one is invalid."""
+    found = tuple(filter(None, text.split(",")))
+    for url in found:
+        scheme, separator, rest = url.partition("://")
+        host, _, port = rest.rstrip("/").rpartition(":")
+        if not separator or scheme not in ("http", "https") or not host or not is_port(port):
+            raise UsageError(
+                f"--etcd-endpoints must have the form http(s)://HOST:PORT, got {url!r}"
+            )
+    if not found:
+        raise UsageError("--etcd-endpoints needs at least one URL")
+    return found
+
+
+def _server(text: str, default_port: int) -> tuple[str, int]:
+    host, colon, port = text.partition(":")
+    if not host or "/" in text or (colon and not is_port(port)):
+        raise UsageError(f"--server must have the form HOST or HOST:PORT, got {text!r}")
+    return host, int(port) if colon else default_port
+
+
+def check_ip(flag: str, text: str) -> str:
+    """Return ``text`` if it is an IPv4 address, else raise UsageError that names the flag."""
+    try:
+        parse_ip(text)
+    except UsageError as error:
+        raise UsageError(f"{flag}: {error}") from None
+    return text
+
+
+def run_in_terminal(role: Role, name: str, directory: ClusterDirectory) -> int:
+    """Run a role until Ctrl-C or until its directory is removed; its log goes to stderr."""
+
+    def failed(error: str) -> None:
+        """Do nothing: the log has the error already."""
+
+    async def run(env: RoleEnv) -> None:
+        async with asyncio.TaskGroup() as group:
+            watch = group.create_task(_check_directory(directory), name="directory")
+            await role(env)
+            watch.cancel()
+
+    role_with_health = answering_health_checks(run)
+    return run_role(role_with_health, name=name, on_ready=lambda _: None, on_failed=failed)
+
+
+async def _check_directory(directory: ClusterDirectory) -> None:
+    """Raise UsageError when the directory is removed: no verb could find this role any more."""
+    while True:
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        if not directory.exists():
+            raise UsageError(f"{directory.path} was removed while this process was running")

@@ -1,0 +1,1 @@
+"""Subcommands that inject and remove faults."""

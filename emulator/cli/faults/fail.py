@@ -1,0 +1,55 @@
+"""podwire crash, poweroff, hang and slow: let machines and programs fail until ``podwire heal``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.client.failing import check_names, fail
+from podwire.emulator.cluster.supervisor.process_faults import SLOW
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
+
+if TYPE_CHECKING:
+    import argparse
+
+DEFAULT_DELAY = "500ms"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+    parser.add_argument(
+        "--delay",
+        metavar="TIME",
+        help="maximum response latency, such as 500ms or 2s, up to 60s; only for 'podwire slow' "
+        f"(default: {DEFAULT_DELAY})",
+    )
+    parser.add_argument(
+        "nodes",
+        metavar="NODE",
+        nargs="+",
+        help="nodes, 'controlplane' or 'etcd'; except for poweroff, also the programs 'dns', "
+        "'kube-proxy' and 'NODE/kube-proxy'",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    return run_async(_run(args))
+
+
+async def _run(args: argparse.Namespace) -> int:
+    delay_s = 0.0
+    if args.verb == SLOW:
+        found = parse_duration_s(args.delay or DEFAULT_DELAY)
+        if found is None:
+            raise UsageError(f"--delay must be a duration such as 500ms or 2s, got {args.delay!r}")
+        delay_s = found
+    elif args.delay is not None:
+        raise UsageError(f"--delay does not apply to {args.verb}; use 'podwire slow'")
+    status: dict[str, Any] = await fetch_status(args)
+    names = [name for text in args.nodes for name in text.split(",") if name]
+    check_names(status, names, args.verb)
+    for name in names:
+        for text in await fail(status, name, args.verb, delay_s):
+            print(text)
+    return 0

@@ -1,0 +1,1 @@
+"""Subcommands that start, inspect, resize and stop a cluster."""

@@ -1,0 +1,330 @@
+"""podwire demo: shows what a cluster does, step by step with real clients, and checks each step."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.env import client_environment
+from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
+from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.stored import reject_existing
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from podwire.agents.pod_network import Network
+
+# Each command takes at most a few seconds, so one that takes longer hangs.
+STEP_TIMEOUT_S: Final = 60.0
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--name", default="demo", help="name of the demo's cluster (default: demo)")
+    parser.add_argument(
+        "--network",
+        choices=_Networks(),
+        default=networks.DEFAULT,
+        help=f"pod network (default: {networks.DEFAULT})",
+    )
+    parser.add_argument(
+        "--keep", action="store_true", help="keep the cluster running after the demo"
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    # The demo ends with 'podwire down', which must not hit a cluster that it did not start.
+    check_cluster_name(args.name)
+    directory = ClusterDirectory(args.name)
+    if directory.is_running():
+        raise UsageError(f"cluster {args.name!r} is already running; choose another with --name")
+    reject_existing(directory.path)
+    with tempfile.TemporaryDirectory(prefix="podwire-demo-") as scratch:
+        network = networks.find(args.network)
+        demo = Demo(args.name, network, Path(scratch), keep=args.keep)
+        try:
+            demo.play()
+        except DemoError as error:
+            print(f"\n✗ {error}", file=sys.stderr)
+            if args.keep and demo.is_up:
+                print(f"{demo.how_to_end()}.", file=sys.stderr)
+            return 1
+        finally:
+            if not args.keep:
+                demo.podwire("down", "--name", args.name, check=False)
+        demo.summary()
+    return 0
+
+
+class _Networks:
+    """The choices of ``--network``; help texts list only built-in networks, not other packages'."""
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(networks.NAMES)
+
+    def __contains__(self, name: str) -> bool:
+        return networks.is_known(name)
+
+
+class DemoError(PodwireError):
+    """A step of the demo failed."""
+
+
+class Demo:
+    """The steps that every pod network has; ``Network.demonstrate`` adds those of the network."""
+
+    def __init__(self, name: str, network: type[Network], scratch: Path, *, keep: bool) -> None:
+        """``keep`` leaves the cluster up when this process ends, also if it fails."""
+        self.name = name
+        self._network = network
+        self._keep = keep
+        self._typed_kubectl = "kubectl" if advice() is None else f"podwire kubectl --name {name}"
+        self.scratch = scratch
+        self.is_up = False
+        self._started_at = time.monotonic()
+        self._steps = 0
+        # kubectl caches by server address, and another cluster may have had this address.
+        self._environment = {**os.environ, "KUBECACHEDIR": str(scratch / "cache")}
+
+    def play(self) -> None:
+        """Run all steps; raises DemoError at the first that fails."""
+        self._start()
+        status = json.loads(self.podwire("status", "--name", self.name, "-o", "json"))
+        self._environment |= client_environment(status, self._environment)
+        nodes = status["nodes"]
+        self._nodes_ready()
+        self._deploy()
+        pods = self._pods()
+        service = self._expose()
+        cluster_ip, node_port = (
+            service["spec"]["clusterIP"],
+            service["spec"]["ports"][0]["nodePort"],
+        )
+        self._curl(nodes, pods, cluster_ip, node_port)
+        self._ping(nodes, pods, cluster_ip)
+        self._network.demonstrate(self, status, pods)
+        self._chains(nodes[0], pods)
+        self._log(pods)
+
+    def summary(self) -> None:
+        took_s = time.monotonic() - self._started_at
+        end = self.how_to_end() if self._keep else "cluster removed"
+        print(f"\n✓ {self._steps} steps passed, {took_s:.1f} s, {end}.")
+
+    def how_to_end(self) -> str:
+        return f"cluster {self.name!r} keeps running until 'podwire down --name {self.name}'"
+
+    # -- steps ------------------------------------------------------------------------------------
+
+    def _start(self) -> None:
+        self.step("Start a 3-node cluster: etcd, the control plane and each node are processes")
+        what = [
+            "--network",
+            self._network.name,
+            "--nodes",
+            "3",
+            "--detach",
+            "--fresh",
+            "--only-new",
+        ]
+        if not self._keep:
+            what.append("--with-parent")
+        out = self.podwire("up", "--name", self.name, *what, print_output=True)
+        self.require("is up: 3 nodes" in out, "the cluster failed to start")
+        self.is_up = True
+
+    def _nodes_ready(self) -> None:
+        self.step(f"{'Stock' if find_kubectl() else 'The built-in'} kubectl sees the nodes")
+        self.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=30s")
+        out = self.kubectl("get", "nodes", "-o", "wide", print_output=True)
+        self.require(len(re.findall(r" Ready ", out)) == 3, "not all 3 nodes are Ready")
+
+    def _deploy(self) -> None:
+        self.step("Deploy nginx with 3 replicas; the scheduler spreads them")
+        self.kubectl(
+            "create", "deployment", "web", "--image=nginx", "--replicas=3", print_output=True
+        )
+        self.kubectl("rollout", "status", "deployment/web", "--timeout=30s", print_output=True)
+        self.kubectl("run", "client", "--image=busybox", "--", "sleep", "3600", print_output=True)
+        self.kubectl("wait", "--for=condition=Ready", "pod/client", "--timeout=30s")
+        self.kubectl("get", "pods", "-o", "wide", print_output=True)
+
+    def _pods(self) -> list[dict[str, Any]]:
+        pods: list[dict[str, Any]] = json.loads(
+            self.kubectl("get", "pods", "-l", "app=web", "-o", "json")
+        )["items"]
+        hosts = {pod["spec"]["nodeName"] for pod in pods}
+        self.require(len(hosts) == 3, f"the 3 replicas run on {len(hosts)} nodes, expected 3")
+        return pods
+
+    def _expose(self) -> dict[str, Any]:
+        self.step("Expose nginx: a ClusterIP inside the cluster, a NodePort outside")
+        self.kubectl(
+            "expose", "deployment", "web", "--port=80", "--type=NodePort", print_output=True
+        )
+        self.kubectl("get", "services,endpoints", print_output=True)
+        service: dict[str, Any] = json.loads(self.kubectl("get", "service", "web", "-o", "json"))
+        return service
+
+    def _curl(
+        self, nodes: list[dict[str, Any]], pods: list[dict[str, Any]], ip: str, port: int
+    ) -> None:
+        title = "<title>Welcome to nginx!</title>"
+        remote = next(p for p in pods if p["spec"]["nodeName"] != nodes[0]["name"])
+        pod_ip = remote["status"]["podIP"]
+        self.step(
+            f"curl a pod on another node from {nodes[0]['name']}, through {self._network.transport}"
+        )
+        self.require(
+            title in self.on_node(nodes[0], "curl", "-s", f"http://{pod_ip}"),
+            "the pod did not return the nginx page",
+        )
+        self.step("curl the ClusterIP from a node and from a pod: kube-proxy's DNAT")
+        self.require(
+            title in self._until_served(nodes[0], f"http://{ip}"),
+            "the node did not receive the nginx page",
+        )
+        page = self.kubectl(
+            "exec", "client", "--", "wget", "-q", "-O-", f"http://{ip}", print_command=True
+        )
+        self.require(title in page, "the pod did not receive the nginx page")
+        self.step("curl the NodePort from the host, at each node's loopback address")
+        for node in nodes:
+            url = f"http://{node['underlay']}:{port}"
+            self.require(title in self._get_from_host(url), f"{url} did not return the nginx page")
+
+    def _get_from_host(self, url: str) -> str:
+        if shutil.which("curl") is not None:
+            return self._run(["curl", "-s", "--max-time", "10", url], print_command=True)
+        from urllib.request import ProxyHandler, build_opener
+
+        print(f"  GET {url} (with Python: curl is not installed)", flush=True)
+        try:
+            with build_opener(ProxyHandler({})).open(url, timeout=STEP_TIMEOUT_S) as response:
+                return str(response.read(), "utf-8", "replace")
+        except OSError as error:
+            raise DemoError(f"step {self._steps}: {url}: {error}") from None
+
+    def _until_served(self, node: dict[str, Any], url: str) -> str:
+        """Fetch a page of a new Service, which works milliseconds later, after a sync."""
+        deadline = time.monotonic() + 10
+        while True:
+            argv = ("curl", "-s", "--max-time", "2", url)
+            page = self.on_node(node, *argv, check=False, print_command=False)
+            if page or time.monotonic() > deadline:
+                print(f"  {node['name']}$ {' '.join(argv)}")
+                return page
+
+    def _ping(self, nodes: list[dict[str, Any]], pods: list[dict[str, Any]], ip: str) -> None:
+        remote = next(p for p in pods if p["spec"]["nodeName"] != nodes[0]["name"])
+        routers = self._network.routers
+        ttl = f"ttl={64 - routers}"
+        way = "one router" if routers else "no router"
+        self.step(f"ping a pod on another node: {way} on the path, so {ttl}")
+        pod_ip = remote["status"]["podIP"]
+        out = self.on_node(nodes[0], "ping", "-c", "3", "-i", "0.2", pod_ip, print_output=True)
+        self.require(ttl in out and " 0% packet loss" in out, f"no reply with {ttl}")
+        self.step("ping the ClusterIP: no reply, because it is only a rule for TCP port 80")
+        out = self.on_node(
+            nodes[0], "ping", "-c", "2", "-i", "0.2", "-W", "1", ip, check=False, print_output=True
+        )
+        self.require("100% packet loss" in out, "the ClusterIP replied to a ping")
+
+    def _chains(self, node: dict[str, Any], pods: list[dict[str, Any]]) -> None:
+        self.step("Show kube-proxy's chains and their packet counters")
+        out = self.on_node(node, "iptables", "-t", "nat", "-nvL", print_command=True)
+        shown = [line for line in out.splitlines() if "default/web" in line]
+        print("\n".join(f"  {line}" for line in shown))
+        targets = {f"to:{pod['status']['podIP']}:80" for pod in pods}
+        found = set(re.findall(r"to:[\d.]+:80", "\n".join(shown)))
+        self.require(found == targets, "the DNAT targets are not the pods")
+        dnat = sum(int(line.split()[0]) for line in shown if " DNAT " in line)
+        self.require(dnat > 0, "no packet was counted in a DNAT rule")
+
+    def _log(self, pods: list[dict[str, Any]]) -> None:
+        self.step("Show nginx's access log, with the source addresses that the pods see")
+        names = [pod["metadata"]["name"] for pod in pods]
+        out = "".join(self.kubectl("logs", name) for name in names)
+        print("\n".join(f"  {line}" for line in out.splitlines() if '"GET / ' in line))
+        self.require(
+            out.count('"GET / HTTP/1.1" 200') >= 5, "the logs have fewer requests than were sent"
+        )
+
+    # -- tools ------------------------------------------------------------------------------------
+
+    def step(self, text: str) -> None:
+        self._steps += 1
+        print(f"\n[{self._steps}] {text}", flush=True)
+
+    def require(self, condition: bool, error: str) -> None:
+        if not condition:
+            raise DemoError(f"step {self._steps}: {error}")
+
+    def podwire(self, *argv: str, check: bool = True, print_output: bool = False) -> str:
+        command = [sys.executable, "-m", "podwire.emulator.cli.main", *argv]
+        return self._run(command, check=check, print_output=print_output)
+
+    def on_node(
+        self,
+        node: Mapping[str, Any],
+        *argv: str,
+        check: bool = True,
+        print_output: bool = False,
+        print_command: bool = True,
+    ) -> str:
+        if print_command:
+            print(f"  {node['name']}$ {' '.join(argv)}", flush=True)
+        command = ["exec", "--name", self.name, node["name"], "--", *argv]
+        return self.podwire(*command, check=check, print_output=print_output)
+
+    def kubectl(self, *argv: str, print_output: bool = False, print_command: bool = False) -> str:
+        if print_output or print_command:
+            print(f"  $ {self._typed_kubectl} {' '.join(argv)}", flush=True)
+        return self.podwire("kubectl", "--name", self.name, "--", *argv, print_output=print_output)
+
+    def _run(
+        self,
+        command: Sequence[str],
+        *,
+        check: bool = True,
+        print_output: bool = False,
+        print_command: bool = False,
+    ) -> str:
+        if print_command:
+            print(f"  $ {' '.join(command)}", flush=True)
+        try:
+            done = subprocess.run(
+                command,
+                env=self._environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=STEP_TIMEOUT_S,
+                check=False,
+            )
+        except FileNotFoundError:
+            raise DemoError(f"step {self._steps}: {command[0]} is not installed") from None
+        except subprocess.TimeoutExpired:
+            raise DemoError(
+                f"step {self._steps}: timed out after {STEP_TIMEOUT_S:.0f} s: {' '.join(command)}"
+            ) from None
+        if print_output:
+            print("\n".join(f"  {line}" for line in done.stdout.splitlines()), flush=True)
+        if check and done.returncode != 0:
+            raise DemoError(
+                f"step {self._steps}: exit code {done.returncode}: {' '.join(command)}\n"
+                f"{done.stdout}{done.stderr}"
+            )
+        return done.stdout

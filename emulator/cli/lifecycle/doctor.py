@@ -1,0 +1,37 @@
+"""podwire doctor: check what Podwire needs of this machine."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.client.machine_checks import clusters, real_programs
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterable
+
+    from podwire.emulator.cluster.client.machine_checks import Finding
+
+WIDTH: Final = 25
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """It has no options."""
+
+
+def run(args: argparse.Namespace) -> int:
+    """Print all findings; 1 if clusters cannot run."""
+    print("Clusters")
+    is_well = _print(clusters())
+    print("\nReal programs in pods: podwire join, podwire run, real images")
+    _print(real_programs())
+    return 0 if is_well else 1
+
+
+def _print(findings: Iterable[Finding]) -> bool:
+    is_well = True
+    for finding in findings:
+        is_well &= finding.is_there
+        mark = "ok" if finding.is_there else "NO"
+        print(f"  {mark}  {finding.what:{WIDTH}} {finding.text}", flush=True)
+    return is_well

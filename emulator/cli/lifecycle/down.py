@@ -1,0 +1,57 @@
+"""podwire down: stop every process of a cluster and remove its files."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.running_cluster import add_name_option, run_async
+from podwire.emulator.cluster.client.ending import DOWN_TIMEOUT_S, stop
+from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.state.contents import own_entries, user_entries
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+
+if TYPE_CHECKING:
+    import argparse
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    check_cluster_name(args.name)
+    directory = ClusterDirectory(args.name)
+    if end_cluster(directory, "down"):
+        result = "is down"
+    elif own_entries(directory.path):
+        result = "was not running; removed its files"
+    else:
+        result = "is not running"
+    directory.remove_leftovers()
+    directory.remove_kept_logs()
+    print(f"cluster {args.name!r} {result}")
+    if kept := user_entries(directory.path):
+        more = f" and {len(kept) - 1} more" if len(kept) > 1 else ""
+        print(f"kept in {directory.path} because Podwire did not create it: {kept[0]}{more}")
+    return 0
+
+
+def end_cluster(directory: ClusterDirectory, method: str) -> bool:
+    """Call ``method`` of the cluster's supervisor and wait for its end; False if none runs.
+
+    Raises UsageError if the roles were started one by one.
+    """
+    name = directory.name
+    if not directory.is_running():
+        return False
+    if not (directory.supervisor_socket.exists() or directory.is_held_by_up()):
+        raise UsageError(
+            f"the components of cluster {name!r} were started separately; stop each one in its "
+            "terminal (Ctrl-C), then run 'podwire down' to remove their files"
+        )
+    try:
+        run_async(stop(directory, method))
+    except TimeoutError:
+        raise PodwireError(f"cluster {name!r} did not stop within {DOWN_TIMEOUT_S:.0f} s") from None
+    return True

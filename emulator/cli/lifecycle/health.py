@@ -1,0 +1,120 @@
+"""Health checks for ``status`` and ``nodes``: a stopped or stuck process does not answer."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import urlsplit
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
+from podwire.emulator.host.sockets.control import ControlClient
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
+
+# An answer takes milliseconds, but some seconds if there are more busy processes than cores.
+ANSWER_TIMEOUT_S: Final = 4.0
+# What a client of gRPC begins with: the preface and empty SETTINGS (RFC 9113 section 3.4).  For
+# /health etcd would import a web server, half a second and 15 MB.
+_HTTP2_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
+# With less free space than this, the disk counts as full.
+MIN_FREE_BYTES: Final = 256 * 1024
+# What is copied from a node's answer.
+_NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_services")
+
+
+async def check_health(roles: Iterable[dict[str, Any]]) -> None:
+    """Probe all ready roles at once and set their ``responding`` and ``ready``.
+
+    ``roles`` are entries of the supervisor's status.  A node is probed at its ``control`` socket,
+    the control plane at its ``server``, etcd at the first of its ``endpoints``.  A node also gets
+    its current problems (``faults``) and the status of its pod network (``network_status``).
+    """
+    ready = [role for role in roles if role.get("ready")]
+    answers = await asyncio.gather(*map(_probe, ready))
+    for role, answer in zip(ready, answers, strict=True):
+        role["responding"] = role["ready"] = answer is not None
+        role |= {key: value for key, value in (answer or {}).items() if key in _NODE_FIELDS}
+
+
+async def check_etcd_writes(etcd: dict[str, Any], control: Path) -> None:
+    """Give a responding etcd its ``faults``; with one it rejects writes, and is not ready."""
+    if etcd.get("responding") and (faults := await _etcd_faults(control)) is not None:
+        etcd["faults"], etcd["ready"] = faults, not faults
+
+
+async def write_fault(status: dict[str, Any]) -> str:
+    """Why the cluster cannot store changes (a full disk, an etcd alarm); "" if it can."""
+    faults = None
+    if status["etcd"].get("ready"):
+        faults = await _etcd_faults(ClusterDirectory(status["name"]).sockets / ETCD_SOCKET)
+    if faults:
+        return f"etcd: {faults[0]}"
+    return next(iter(disk_faults(status["directory"])), "")
+
+
+async def _etcd_faults(control: Path) -> list[str] | None:
+    # An etcd that an earlier version started has no control socket.
+    with contextlib.suppress(PodwireError, OSError):
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(control)) as client:
+            faults: list[str] = (await client.call("status"))["faults"]
+            return faults
+    return None
+
+
+def disk_faults(directory: str) -> list[str]:
+    """A message if the cluster's disk is full; nodes notice that before etcd's log does."""
+    try:
+        disk = os.statvfs(directory)
+    except OSError:
+        return []
+    is_root = os.geteuid() == 0  # it may use reserved blocks
+    free_bytes = (disk.f_bfree if is_root else disk.f_bavail) * disk.f_frsize
+    # File systems without a fixed size report a total of zero.
+    if disk.f_blocks and free_bytes < MIN_FREE_BYTES:
+        return [f"disk full: {free_bytes // 1024} KiB of space left for {directory}; free some"]
+    if disk.f_files and not (disk.f_ffree if is_root else disk.f_favail):
+        return [f"disk full: no inodes left for {directory}; delete some files"]
+    return []
+
+
+async def _probe(role: dict[str, Any]) -> dict[str, Any] | None:
+    """The status a node reports, empty for other roles; None if the role does not answer."""
+    answer: dict[str, Any] = {}
+    try:
+        async with asyncio.timeout(ANSWER_TIMEOUT_S):
+            if "control" in role:
+                async with ControlClient(role["control"]) as client:
+                    answer = await client.call("status")
+            elif "server" in role:
+                host = urlsplit(role["server"]).netloc
+                await _ask(role["server"], f"GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+            else:
+                await _ask(role["endpoints"][0], _HTTP2_GREETING)
+    except (PodwireError, OSError):
+        return None
+    return answer
+
+
+async def _ask(url: str, question: bytes) -> None:
+    """Return when the server has answered, with whatever."""
+    parts = urlsplit(url)
+    context = None
+    if parts.scheme == "https":
+        # No secret is sent and the answer is not used, so the certificate need not be checked.
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+    reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=context)
+    try:
+        writer.write(question)
+        if not await reader.read(1):
+            raise ConnectionResetError
+    finally:
+        writer.close()

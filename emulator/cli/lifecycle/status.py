@@ -1,0 +1,168 @@
+"""podwire status: show a cluster's processes, as a table or as JSON.
+
+If roles are named, only those are shown, and the exit code is 1 unless all of them are ready: for
+scripts and health checks of containers.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import json
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.state.directory import CUTS, ClusterDirectory
+from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
+from podwire.emulator.cluster.supervisor.process_faults import describe_fault, describe_slowness
+from podwire.emulator.kube.apimachinery.times import human_duration
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Iterable, Iterator
+
+    from podwire.agents.node.core.cuts import Cut
+
+# The Service of cluster DNS, unless a user's took its place.
+DNS_SERVICE: Final = "kube-system/kube-dns"
+# Columns of a table that is written to a pipe or a file: no row is cut.
+WIDE: Final = 400
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+    parser.add_argument(
+        "role",
+        nargs="*",
+        metavar="COMPONENT",
+        help="show only these components (etcd, controlplane or nodes), and exit with 1 unless "
+        "all of them are ready (default: show all)",
+    )
+    parser.add_argument(
+        "-o",
+        "--output",
+        choices=("table", "json"),
+        default="table",
+        help="output format (default: table)",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    status = run_async(_status(args))
+    roles = [status["etcd"], status["controlplane"], *status["nodes"]]
+    if args.role:
+        roles = [_role(roles, name) for name in args.role]
+    if args.output == "json":
+        print(json.dumps(roles if args.role else status, indent=2))
+    else:
+        _print_table(status, roles)
+    # An external etcd has no "ready": its health is not checked.
+    ready = all(entry.get("ready", True) for entry in roles)
+    return 0 if ready or not args.role else 1
+
+
+async def _status(args: argparse.Namespace) -> dict[str, Any]:
+    status = await fetch_status(args)
+    # Without a supervisor, the status was just made from the answers of the roles.
+    if status["supervisor"] is not None:
+        await check_health([status["etcd"], status["controlplane"], *status["nodes"]])
+        sockets = ClusterDirectory(status["name"]).sockets
+        await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
+    status["faults"] = disk_faults(status["directory"])
+    status["cuts"] = [dataclasses.asdict(cut) for cut in _cuts(status)]
+    return status
+
+
+def _cuts(status: dict[str, Any]) -> Iterable[Cut]:
+    """The links that are cut; most clusters have none, and need none of their code."""
+    if not Path(status["directory"], CUTS).exists():
+        return ()
+    from podwire.emulator.cluster.client.links import read_cuts
+
+    return read_cuts(status["directory"])
+
+
+def _ready(entry: dict[str, Any]) -> str:
+    if not entry.get("responding", True):
+        return "not responding"
+    return "yes" if entry["ready"] else "no"
+
+
+def _role(roles: list[dict[str, Any]], name: str) -> dict[str, Any]:
+    for entry in roles:
+        if entry["name"] == name:
+            return entry
+    known = ", ".join(entry["name"] for entry in roles)
+    raise UsageError(f"unknown component {name!r} (available: {known})")
+
+
+def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
+    from rich.console import Console
+    from rich.table import Table
+
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    for column in ("COMPONENT", "IP", "UNDERLAY", "PID", "READY", "RESTARTS", "LAST EXIT"):
+        table.add_column(column, no_wrap=True)
+    for entry in roles:
+        if "pid" in entry:
+            cells = [entry["pid"] or "-", _ready(entry), entry["restarts"]]
+            cells.append(entry["last_exit"] or "-")
+        else:
+            cells = ["-", "external", "-", "-"]
+        where = entry.get("underlay") or ",".join(entry.get("endpoints", ()))
+        table.add_row(entry["name"], entry.get("ip") or "-", where or "-", *map(str, cells))
+    width = None if sys.stdout.isatty() else WIDE
+    # No markup: text of the processes may contain brackets.
+    console = Console(width=width, markup=False, highlight=False, emoji=False)
+    console.print(table)
+    faults = [
+        describe_fault(entry["name"], entry["fault"]) for entry in roles if entry.get("fault")
+    ]
+    faults += [
+        describe_slowness(entry["name"], entry["pause_s"])
+        for entry in roles
+        if entry.get("pause_s")
+    ]
+    faults += [f"{cut} (podwire heal)" for cut in _cuts(status)]
+    faults += [f"{entry['name']}: {text}" for entry in roles for text in entry.get("faults", ())]
+    faults += status["faults"]
+    if faults:
+        print("\n" + "\n".join(faults))
+    print(f"\nkubeconfig: {status['kubeconfig']}")
+    for service in sorted({entry.get("dns_service") or DNS_SERVICE for entry in roles}):
+        if service != DNS_SERVICE:
+            instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
+            print(f"cluster DNS: Service {service}{instead}")
+    for line in (*_external_services(roles), *_lifetime(status)):
+        print(line)
+
+
+def _external_services(roles: Iterable[dict[str, Any]]) -> Iterator[str]:
+    """How programs on this machine reach Services at nodes' and load balancers' addresses."""
+    balanced: set[tuple[str, str, int]] = set()
+    for node in roles:
+        for each in node.get("external_services", ()):
+            ip = each.get("ip") or node["ip"]
+            at = (each["protocol"], ip, each["port"])
+            # All nodes lead to a load balancer's address; one is enough.
+            if each["real_port"] and at not in balanced:
+                if each.get("ip"):
+                    balanced.add(at)
+                schemes = {80: "http://", 443: "https://"}
+                scheme = schemes.get(each["port"], "") if each["protocol"] == "tcp" else ""
+                where = f"{scheme}{node['underlay']}:{each['real_port']}"
+                yield f"Service {each['service']} at {ip}:{each['port']}: {where}"
+
+
+def _lifetime(status: dict[str, Any]) -> Iterator[str]:
+    """When the cluster will stop by itself (``--ttl``, ``--with-parent``)."""
+    if status.get("ends_at"):
+        ends_at = datetime.datetime.fromisoformat(status["ends_at"])
+        left = human_duration((ends_at - datetime.datetime.now(datetime.UTC)).total_seconds())
+        yield f"stops at: {ends_at.astimezone():%Y-%m-%d %H:%M:%S}, in {left}"
+    if status.get("ends_with_pid"):
+        yield f"stops with: process {status['ends_with_pid']}"

@@ -1,0 +1,29 @@
+"""podwire stop: stop every process of a cluster and keep its files."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cli.lifecycle.down import end_cluster
+from podwire.emulator.cli.running_cluster import add_name_option
+from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
+
+if TYPE_CHECKING:
+    import argparse
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+
+
+def run(args: argparse.Namespace) -> int:
+    check_cluster_name(args.name)
+    directory = ClusterDirectory(args.name)
+    if directory.is_running():
+        directory.keep()
+    result = "is stopped" if end_cluster(directory, "stop") else "is not running"
+    hint = f": {how_to_go_on(directory.path)}" if has_state(directory.path) else ""
+    print(f"cluster {args.name!r} {result}{hint}")
+    return 0

@@ -1,0 +1,177 @@
+"""Finds the node of a pod and joins its network, without an event loop: programs start quickly."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+import msgpack
+
+from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, request_frame
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_folder
+from podwire.emulator.host.linux.program import Joined
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+    from pathlib import Path
+
+# Control sockets of other processes than nodes.
+OTHERS: Final = ("supervisor", "controlplane")
+# A node answers in milliseconds, but it may wait 10 s for a pod that is just being started.
+ANSWER_WITHIN_S: Final = 15.0
+# Then it may be one of 'podwire hang', which says so.
+LOOK_WHY_AFTER_S: Final = 1.5
+NAMESPACES: Final = 2
+# Connections at a time: shells allow 1,024 open files.
+MAX_ASKED: Final = 256
+
+
+class Connection:
+    """The connection of one joined program to its node."""
+
+    def __init__(self, path: Path, pod: str, *, owns: bool) -> None:
+        self.node = path.name.removesuffix(CONTROL_SUFFIX)
+        self._socket = socket.socket(socket.AF_UNIX)
+        self._socket.connect(str(path))
+        self._socket.sendall(request_frame("join", {"pod": pod, "owns": owns}))
+
+    def fileno(self) -> int:
+        """Readable when there is an answer, and later when the network is gone."""
+        return self._socket.fileno()
+
+    def close(self) -> None:
+        """Tell the node that the program has ended."""
+        self._socket.close()
+
+    def read(self) -> tuple[dict[str, Any] | None, list[int]]:
+        """The next message and its descriptors; None if the node is gone."""
+        data, descriptors, _, _ = socket.recv_fds(self._socket, MAX_FRAME_BYTES, NAMESPACES)
+        while len(data) < 4 or len(data) < 4 + int.from_bytes(data[:4], "big"):
+            more = self._socket.recv(MAX_FRAME_BYTES)
+            if not more:
+                return None, descriptors
+            data += more
+        return msgpack.unpackb(data[4:]), descriptors
+
+
+def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]:
+    """Join the network of a node, or else of a pod.
+
+    Raises UsageError if there is neither, PodwireError if its node refuses.
+    """
+    is_node = [path for path in _nodes(cluster) if path.name == f"{target}{CONTROL_SUFFIX}"]
+    answer = _ask(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
+    if answer is None:
+        raise UsageError(f"no pod {target!r} in namespace {namespace!r}, and no node of that name")
+    return answer
+
+
+def join_pod(
+    cluster: str, pod: str, namespace: str, *, owns: bool = False
+) -> tuple[Connection, Joined] | None:
+    """Join the network of a pod; None if no node has it.
+
+    If the program ``owns`` the pod, its node deletes the pod when the connection ends.
+    """
+    paths = _nodes(cluster)
+    for start in range(0, len(paths), MAX_ASKED):
+        some = paths[start : start + MAX_ASKED]
+        found = _ask(cluster, some, f"{namespace}/{pod}", owns=owns)
+        if found is not None:
+            return found
+    return None
+
+
+def _nodes(cluster: str) -> list[Path]:
+    directory = cluster_directory(cluster)
+    try:
+        folder = socket_folder(directory / RUN)
+        names = [name for name in os.listdir(folder) if name.endswith(CONTROL_SUFFIX)]
+    except OSError:
+        names = []
+    nodes = [folder / name for name in names if name.removesuffix(CONTROL_SUFFIX) not in OTHERS]
+    if not nodes:
+        _status(cluster)  # it says why
+        raise UsageError(f"cluster {cluster!r} has no nodes")
+    return sorted(nodes)
+
+
+def _status(cluster: str) -> dict[str, Any]:
+    # Imported when something is wrong: it takes longer than all else here.
+    import asyncio
+
+    from podwire.emulator.cluster.client.status import fetch_status
+
+    return asyncio.run(fetch_status(cluster))
+
+
+def _fault(cluster: str, nodes: Collection[str]) -> str:
+    """What the cluster's user has done to one of these nodes; "" if it is something else."""
+    from podwire.emulator.cluster.supervisor.process_faults import describe_fault
+
+    try:
+        found = _status(cluster)["nodes"]
+    except PodwireError:
+        return ""
+    faults = ((node["name"], node.get("fault")) for node in found if node["name"] in nodes)
+    return next((describe_fault(name, fault) for name, fault in faults if fault), "")
+
+
+def _ask(
+    cluster: str, paths: list[Path], pod: str, *, owns: bool = False
+) -> tuple[Connection, Joined] | None:
+    """Ask all at once; the first that has the pod answers."""
+    asked: dict[int, Connection] = {}
+    poll = select.poll()
+    silent = []
+    for path in paths:
+        try:
+            connection = Connection(path, pod, owns=owns)
+        except OSError:
+            silent.append(path.name.removesuffix(CONTROL_SUFFIX))
+            continue
+        asked[connection.fileno()] = connection
+        poll.register(connection.fileno(), select.POLLIN)
+    deadline, wait_s = time.monotonic() + ANSWER_WITHIN_S, LOOK_WHY_AFTER_S
+    try:
+        while asked and (left := deadline - time.monotonic()) > 0:
+            answers = poll.poll(min(left, wait_s) * 1000)
+            if not answers and wait_s < left:
+                wait_s = ANSWER_WITHIN_S
+                if why := _fault(cluster, [each.node for each in asked.values()]):
+                    raise PodwireError(why)
+            for descriptor, _ in answers:
+                poll.unregister(descriptor)
+                connection = asked.pop(descriptor)
+                try:
+                    found = _joined(connection)
+                except PodwireError:
+                    connection.close()
+                    raise
+                if found is not None:
+                    return connection, found
+                connection.close()
+    finally:
+        for connection in asked.values():
+            silent.append(connection.node)
+            connection.close()
+    if silent:
+        where = f"pod {pod}" if pod else silent[0]
+        raise PodwireError(f"{where}: no response from {', '.join(sorted(silent)[:10])}")
+    return None
+
+
+def _joined(connection: Connection) -> Joined | None:
+    answer, descriptors = connection.read()
+    if answer is None or answer.get("missing"):
+        return None
+    if "error" in answer:
+        kind = UsageError if answer.get("usage") else PodwireError
+        raise kind(answer["error"])
+    user, network = descriptors
+    return Joined(user, network, answer["hostname"], answer["files"])

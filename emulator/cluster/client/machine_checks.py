@@ -1,0 +1,205 @@
+"""What Podwire needs of a machine: each thing is tried, and a refusal comes with its remedy."""
+
+from __future__ import annotations
+
+import errno
+import getpass
+import os
+import platform
+import resource
+import shutil
+import socket
+import sys
+import tempfile
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.open_files import CONTROL_PLANE_FILES, FILES_PER_NODE
+from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
+from podwire.emulator.cluster.spec.plan import (
+    API_PORT,
+    CARRIER_PORT,
+    ETCD_PORT,
+    FIRST_BLOCK,
+    KUBELET_PORT,
+    LAST_BLOCK,
+)
+from podwire.emulator.cluster.state.home import home
+from podwire.emulator.host.linux import trials, user_namespace
+from podwire.emulator.host.linux.core.remedies import explain
+from podwire.emulator.host.linux.processor_groups import delegated_group
+from podwire.emulator.host.linux.wires import TUN_DEVICE
+from podwire.emulator.net.wire import vxlan
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+PYTHON: Final = (3, 11)
+# What docs/ promise of one machine.
+MOST_NODES: Final = 1000
+FEWEST_NODES: Final = 3
+PORTS: Final = (
+    *((socket.SOCK_STREAM, port) for port in (ETCD_PORT, API_PORT, KUBELET_PORT)),
+    *((socket.SOCK_DGRAM, port) for port in (vxlan.PORT_LINUX, CARRIER_PORT)),
+)
+
+
+class Finding(NamedTuple):
+    """One thing: ``text`` says what was found, or what is wrong and what to do."""
+
+    what: str
+    is_there: bool
+    text: str
+
+
+def clusters() -> Iterator[Finding]:
+    """What ``podwire up`` needs."""
+    for check in (_python, _open_files, _loopback, _ports, _home, _kubectl):
+        yield check()
+
+
+def real_programs() -> Iterator[Finding]:
+    """What real programs in pods need."""
+    refusal = trials.attempt(trials.use_user_namespace)
+    if refusal is not None:
+        yield Finding("user namespaces", False, explain(trials.read_machine(), *refusal))
+        return
+    yield Finding("user namespaces", True, "allowed")
+    yield _cable()
+    with tempfile.TemporaryDirectory(dir=_existing_home(), prefix=".doctor-") as folder:
+        yield _tried("overlay mounts", f"in {folder.rpartition('/')[0]}", _overlay_in(folder))
+    with tempfile.TemporaryDirectory() as folder:
+        yield _tried("/proc mounts", "allowed", lambda: trials.use_proc(folder))
+    if os.getuid() != 0:  # whose clusters run no real images
+        yield _users()
+        yield _processor_time()
+
+
+def _users() -> Finding:
+    what = "users in containers"
+    granted = user_namespace.granted_ids()
+    if granted is None:
+        name = getpass.getuser()
+        ids = "100000-165535"
+        remedy = (
+            "install newuidmap (sudo apt install uidmap), and if /etc/subuid has no entry for "
+            f"your user, run: sudo usermod --add-subuids {ids} --add-subgids {ids} {name}"
+        )
+    elif user_namespace.has_other_users():
+        return Finding(what, True, f"{granted.users[1].size} (/etc/subuid)")
+    else:
+        remedy = "newuidmap or newgidmap rejects the ranges in /etc/subuid and /etc/subgid"
+    return Finding(what, False, f"only one, so programs cannot switch users; {remedy}")
+
+
+def _processor_time() -> Finding:
+    what = "CPU limits"
+    group = delegated_group()
+    if group is not None:
+        return Finding(what, True, f"enforced by cgroups in {group}")
+    return Finding(
+        what,
+        False,
+        "not enforced: no cgroup with the cpu controller is delegated to your user; under "
+        "systemd, start clusters with: systemd-run --user --scope -p Delegate=yes podwire up",
+    )
+
+
+def _overlay_in(folder: str) -> Callable[[], None]:
+    return lambda: trials.use_overlay(folder)
+
+
+def _tried(what: str, text: str, work: Callable[[], object]) -> Finding:
+    refusal = trials.attempt(work)
+    return Finding(what, refusal is None, text if refusal is None else refusal.text)
+
+
+def _cable() -> Finding:
+    what = "virtual network devices"
+    tap = trials.attempt(trials.use_tap)
+    if tap is None:
+        return Finding(what, True, TUN_DEVICE)
+    veth = trials.attempt(trials.use_veth)
+    if veth is None:
+        return Finding(what, True, f"veth and packet sockets ({TUN_DEVICE}: {tap.text})")
+    return Finding(
+        what,
+        False,
+        f"{TUN_DEVICE}: {tap.text}, and veth: {veth.text}; load the kernel module tun or veth "
+        "(sudo modprobe tun)",
+    )
+
+
+def _python() -> Finding:
+    wanted = ".".join(map(str, PYTHON))
+    is_there = sys.version_info >= PYTHON and sys.platform == "linux"
+    found = f"{platform.python_version()} on {platform.system()} {platform.release()}"
+    more = "" if is_there else f"; Podwire needs {wanted} or newer, and Linux"
+    return Finding("Python", is_there, found + more)
+
+
+def _open_files() -> Finding:
+    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    nodes = MOST_NODES
+    if hard != resource.RLIM_INFINITY:
+        nodes = max(0, min(nodes, (hard - CONTROL_PLANE_FILES) // FILES_PER_NODE))
+    text = f"enough for {nodes} nodes"
+    if nodes < FEWEST_NODES:
+        text += f": this user's limit is {hard}; raise it in /etc/security/limits.conf"
+    return Finding("open files", nodes >= FEWEST_NODES, text)
+
+
+def _loopback() -> Finding:
+    error = _bind(f"127.{FIRST_BLOCK}.1.1", socket.SOCK_DGRAM, 0)
+    if error is None:
+        return Finding("loopback", True, "all of 127.0.0.0/8")
+    text = f"{error.strerror}; PODWIRE_UNDERLAY=shared lets all nodes share 127.0.0.1"
+    return Finding("loopback addresses", False, text)
+
+
+def _ports() -> Finding:
+    """A server that listens at all addresses has its port in every cluster's block."""
+    for kind, port in PORTS:
+        errors = [_bind(f"127.{n}.255.1", kind, port) for n in (FIRST_BLOCK, LAST_BLOCK)]
+        if all(error is not None and error.errno == errno.EADDRINUSE for error in errors):
+            protocol = "tcp" if kind == socket.SOCK_STREAM else "udp"
+            text = (
+                f"{port}/{protocol} is in use on all addresses; stop the program that uses it "
+                f"(ss -lnp 'sport = :{port}'), or bind it to a single address"
+            )
+            return Finding("ports", False, text)
+    return Finding("ports", True, ", ".join(str(port) for _, port in PORTS) + " are free")
+
+
+def _bind(host: str, kind: int, port: int) -> OSError | None:
+    with socket.socket(socket.AF_INET, kind) as sock:
+        try:
+            sock.bind((host, port))
+        except OSError as error:
+            return error
+    return None
+
+
+def _existing_home() -> str:
+    """The folder of the clusters, or the nearest above it that exists."""
+    folder = home()
+    while not folder.exists():
+        folder = folder.parent
+    return str(folder)
+
+
+def _home() -> Finding:
+    what = "state directory"
+    try:
+        folder = _existing_home()
+        with tempfile.TemporaryFile(dir=folder):
+            free = shutil.disk_usage(folder).free // 2**20
+    except (OSError, UsageError) as error:
+        text = error.strerror if isinstance(error, OSError) else error
+        return Finding(what, False, f"{text}; set PODWIRE_HOME to a writable directory")
+    return Finding(what, True, f"{home()}, {free} MiB free")
+
+
+def _kubectl() -> Finding:
+    """Never fails: there is a built-in one."""
+    return Finding("kubectl", True, advice() or str(find_kubectl()))

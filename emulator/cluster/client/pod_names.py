@@ -1,0 +1,86 @@
+"""Pods as kubectl names them: ``pod/web-1``, or ``deploy/web`` for one of a workload's."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import (
+    DAEMONSETS,
+    DEPLOYMENTS,
+    JOBS,
+    PODS,
+    REPLICASETS,
+    REPLICATIONCONTROLLERS,
+    SERVICES,
+    STATEFULSETS,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
+
+    Object = dict[str, Any]
+
+# By the singular and the short name; plurals and groups are understood, too.
+KINDS: Final[dict[str, Resource]] = {
+    "pod": PODS,
+    "po": PODS,
+    "deployment": DEPLOYMENTS,
+    "deploy": DEPLOYMENTS,
+    "replicaset": REPLICASETS,
+    "rs": REPLICASETS,
+    "statefulset": STATEFULSETS,
+    "sts": STATEFULSETS,
+    "daemonset": DAEMONSETS,
+    "ds": DAEMONSETS,
+    "job": JOBS,
+    "replicationcontroller": REPLICATIONCONTROLLERS,
+    "rc": REPLICATIONCONTROLLERS,
+    "service": SERVICES,
+    "svc": SERVICES,
+}
+
+
+def kind_called(name: str) -> Resource | None:
+    """The kind in ``KIND/NAME``; None for a name alone.  Raises UsageError for an unknown one."""
+    word, slash, _ = name.partition("/")
+    if not slash:
+        return None
+    singular = word.lower().partition(".")[0]
+    kind = KINDS.get(singular) or KINDS.get(singular.removesuffix("s"))
+    if kind is None:
+        raise UsageError(f"{name!r}: {word!r} is not a kind that has pods, such as pod or deploy")
+    return kind
+
+
+async def find_pod(client: RestClient, name: str, namespace: str) -> str:
+    """The name of the pod that is meant: of a workload's, one that is ready if there is any.
+
+    Raises UsageError if a workload does not exist or has none.
+    """
+    kind, own = kind_called(name), name.partition("/")[2]
+    if kind is None or kind == PODS:
+        return own or name
+    try:
+        workload = await client.get(kind, namespace, own)
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        raise UsageError(f"{name!r} not found in namespace {namespace!r}") from None
+    selector = workload["spec"].get("selector")
+    is_map = kind in (SERVICES, REPLICATIONCONTROLLERS)
+    text = format_labels(selector) if is_map else format_label_selector(selector)
+    pods = (await client.list(PODS, namespace, label_selector=text)).items if selector else ()
+    if not pods:
+        raise UsageError(f"{name!r} has no pods")
+    return str(min(pods, key=_rank)["metadata"]["name"])
+
+
+def _rank(pod: Object) -> tuple[bool, str]:
+    """Ready pods first, and always the same one."""
+    conditions = (pod.get("status") or {}).get("conditions") or ()
+    ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+    return not ready, pod["metadata"]["name"]

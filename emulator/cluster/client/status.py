@@ -1,0 +1,224 @@
+"""The status of a running cluster, and its control sockets.
+
+The status comes from the cluster's supervisor.  If there is none, because the roles were started
+one by one in terminals or containers, it is put together from their control sockets in ``run/``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.open_files import allow_connections
+from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.home import cluster_directory, home
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
+from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
+from podwire.emulator.cluster.supervisor.laptop import LAPTOP
+from podwire.emulator.cluster.supervisor.lifetime import Lifetime
+from podwire.emulator.cluster.supervisor.process_faults import describe_fault
+from podwire.emulator.cluster.supervisor.watched_process import is_suspended
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.net.addr import parse_ip
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+# A process answers in milliseconds; one that hangs must not delay the status of the others.
+ANSWER_TIMEOUT_S: Final = 3.0
+# After this time without an answer a node's process counts as stuck, also on a busy host.
+HANGING_AFTER_S: Final = 10.0
+# Other clusters that an error lists.
+MAX_NAMED: Final = 5
+
+
+def directory_of(name: str) -> Path:
+    """The cluster's directory; raises UsageError if no cluster of that name was started."""
+    check_cluster_name(name)
+    directory = cluster_directory(name)
+    cluster = ClusterDirectory(name)
+    if not os.path.lexists(directory):
+        if cluster.is_held_by_up():
+            raise UsageError(
+                f"{directory} was removed while cluster {name!r} was running; the cluster is "
+                "shutting down"
+            )
+        kept = cluster.kept_logs
+        hint = f" (logs of its last run: {kept})" if kept.exists() else ""
+        if others := running_clusters()[:MAX_NAMED]:
+            hint += f" (running: {', '.join(others)}; select one with --name)"
+        raise UsageError(f"no cluster {name!r} is running{hint}; start one with 'podwire up'")
+    return directory
+
+
+def running_clusters() -> list[str]:
+    """The names of all clusters that run."""
+    try:
+        folders = sorted(each.name for each in home().iterdir() if each.is_dir())
+    except OSError:
+        return []
+    return [name for name in folders if ClusterDirectory(name).is_running()]
+
+
+async def fetch_status(name: str) -> dict[str, Any]:
+    """The supervisor's status, or one of the same form put together from the roles' answers."""
+    directory = directory_of(name)
+    cluster = ClusterDirectory(name)
+    path = cluster.supervisor_socket
+    if not path.exists():
+        if cluster.is_held_by_up():
+            raise UsageError(f"cluster {name!r} is still starting or is shutting down")
+        return await _status_of_roles(name, directory, cluster.sockets)
+    if not cluster.is_running():
+        raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
+    try:
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(path)) as client:
+            status: dict[str, Any] = await client.call("status")
+    except TimeoutError:
+        raise PodwireError(_silent_supervisor(cluster)) from None
+    # Subcommands such as status, trace and cut then connect to all nodes concurrently.
+    allow_connections(len(status["nodes"]))
+    return status
+
+
+def _silent_supervisor(cluster: ClusterDirectory) -> str:
+    """What is wrong with a supervisor that does not answer, and what helps."""
+    pid = cluster.holder()
+    who = f"the supervisor of cluster {cluster.name!r}"
+    if pid is None:
+        return f"{who} has not responded for {ANSWER_TIMEOUT_S:.0f} s"
+    if is_suspended(pid):
+        return f"{who}, process {pid}, is suspended: resume it with 'kill -CONT {pid}'"
+    return (
+        f"{who}, process {pid}, has not responded for {ANSWER_TIMEOUT_S:.0f} s: the host is "
+        f"overloaded or the process is stuck; 'podwire down --name {cluster.name}' removes the "
+        "cluster"
+    )
+
+
+def supervisor_of(status: dict[str, Any]) -> ControlClient:
+    """A connection to the supervisor; raises UsageError for roles that were started one by one."""
+    if status["supervisor"] is None:
+        raise UsageError(
+            "the components of this cluster were started separately: stop, suspend (Ctrl-Z) or "
+            "start each one in its terminal or container, and add a node with 'podwire node'"
+        )
+    return ControlClient(str(ClusterDirectory(status["name"]).supervisor_socket))
+
+
+def check_api_server(status: dict[str, Any], *, writes: bool = False) -> None:
+    """Raise PodwireError if it is at fault: a request would wait for a minute.
+
+    What is only read comes without etcd, too.
+    """
+    for name in ("controlplane", "etcd") if writes else ("controlplane",):
+        if fault := status[name].get("fault"):
+            raise PodwireError(describe_fault(name, fault))
+
+
+async def check_node(node: dict[str, Any]) -> None:
+    """Raise PodwireError if a node does not answer, with the reason."""
+    name = node["name"]
+    if node.get("fault"):
+        raise PodwireError(describe_fault(name, node["fault"]))
+    if not node["ready"]:
+        return  # it may answer all the same, or tells why not
+    try:
+        async with asyncio.timeout(HANGING_AFTER_S), ControlClient(node["control"]) as client:
+            await client.call("netns")
+    except TimeoutError:
+        pid = node["pid"]
+        raise PodwireError(
+            f"{name} has not responded for {HANGING_AFTER_S:.0f} s: its process {pid} is stopped "
+            f"or stuck; 'podwire logs {name}' shows its last activity, 'kill -CONT {pid}' resumes "
+            f"a stopped process, and after 'kill -KILL {pid}' the cluster restarts the node"
+        ) from None
+
+
+async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
+    """The control socket of a node that answers.
+
+    Raises UsageError, with the known names and the ``hint``, if there is none, and PodwireError if
+    it hangs.
+    """
+    status = await fetch_status(cluster)
+    nodes = status["nodes"]
+    for entry in nodes:
+        if entry["name"] == node:
+            await check_node(entry)
+            return str(entry["control"])
+    if node == LAPTOP:
+        if status["supervisor"] is None:
+            raise UsageError("'laptop' exists only in clusters started with 'podwire up'")
+        async with supervisor_of(status) as supervisor:
+            return str(await supervisor.call("laptop"))
+    names = [entry["name"] for entry in nodes]
+    shown = ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
+    raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
+
+
+async def _status_of_roles(name: str, directory: Path, sockets: Path) -> dict[str, Any]:
+    """Query every control socket; a role whose socket does not answer has died."""
+    paths = _control_sockets(sockets)
+    allow_connections(len(paths))
+    answers = dict(zip(paths, await asyncio.gather(*map(_ask, paths)), strict=True))
+    if not any(answers.values()):
+        if has_state(directory):
+            raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
+        raise UsageError(
+            f"no process of cluster {name!r} responds; start a cluster with 'podwire up'"
+        )
+    counted = {"restarts": 0, "last_exit": ""}
+    plane_path = sockets / "controlplane.sock"
+    plane = answers.pop(plane_path, None) or {}
+    nodes = [
+        {
+            "name": path.stem,
+            "ip": "",
+            "underlay": "",
+            "pid": 0,
+            "ready": False,
+            **counted,
+            **(answer or {}),
+            "control": str(path),
+        }
+        for path, answer in answers.items()
+    ]
+    nodes.sort(key=lambda node: (not node["ip"], parse_ip(node["ip"]) if node["ip"] else 0))
+    endpoints: list[str] = []
+    network = ""
+    for entry in (plane, *nodes):
+        endpoints = entry.pop("etcd_endpoints", endpoints)
+        network = entry.pop("network", network)
+    ranges = {key: plane.pop(key, "") for key in ("pod_cidr", "service_cidr")}
+    empty = {"name": "controlplane", "ip": "", "underlay": "", "server": "", "pid": 0}
+    return {
+        "name": name,
+        "up": bool(plane) and all(entry["ready"] for entry in (plane, *nodes)),
+        "directory": str(directory),
+        "kubeconfig": str(directory / "kubeconfig"),
+        "network": network,
+        **ranges,
+        "supervisor": None,
+        **Lifetime().status(),
+        "etcd": {"name": "etcd", "endpoints": endpoints},
+        "controlplane": {**empty, "ready": False, **counted, **plane},
+        "nodes": nodes,
+    }
+
+
+def _control_sockets(folder: Path) -> list[Path]:
+    return sorted(folder.glob(f"*{CONTROL_SUFFIX}"))
+
+
+async def _ask(path: Path) -> dict[str, Any] | None:
+    """A role's own status, or None if it does not answer."""
+    try:
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(path)) as client:
+            status: dict[str, Any] = await client.call("status")
+            return status
+    except (PodwireError, OSError):
+        return None

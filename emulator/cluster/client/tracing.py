@@ -1,0 +1,406 @@
+"""Sends one real probe through a cluster and collects what each node saw of it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, cast
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.links import read_cuts
+from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
+from podwire.emulator.cluster.client.status import check_node
+from podwire.emulator.cluster.client.trace_causes import (
+    addresses_of,
+    cut_link,
+    missing_route,
+    nobodys,
+    refusing,
+    service_cause,
+    silent_machine,
+)
+from podwire.emulator.cluster.client.trace_text import last_seen, render
+from podwire.emulator.cluster.supervisor.process_faults import describe_fault, describe_slowness
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.kube.apimachinery.names import port_name
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.addr import is_port, parse_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping
+
+    from podwire.agents.node.core.cuts import Cut
+    from podwire.emulator.kube.client.resource import Resource
+
+Status = dict[str, Any]
+
+# A probe across two nodes takes about a millisecond; a TCP SYN is sent again after 1 s.
+DEFAULT_TIMEOUT_S: Final = 1.0
+
+
+class Source(NamedTuple):
+    """Where the probe starts: in the network namespace of ``node`` that has the address ``ip``."""
+
+    label: str
+    node: str
+    ip: str
+
+
+class Target(NamedTuple):
+    """The destination of the probe; port 0 means an ICMP echo request."""
+
+    label: str
+    ip: str
+    port: int
+
+
+class Traced(NamedTuple):
+    """What became of a probe."""
+
+    source: Source
+    target: Target
+    # ``description`` is the probe in words.
+    probe: dict[str, Any]
+    # What happened to it, oldest first: ``node``, ``netns``, ``stage``, ``detail``, ``packet``.
+    steps: list[dict[str, Any]]
+    # The pods by the names of their network namespaces.
+    pods: dict[str, str]
+    # ``ok``, ``answered`` and ``text``; ``cause`` says why there was none, if steps do not tell.
+    answer: dict[str, Any]
+    # The pod network's comments that a rule is shown without.
+    hidden_comments: str
+    # Programs that fail and machines that are slow, on purpose.
+    faults: tuple[str, ...] = ()
+
+    def text(self, *, verbose: bool = False) -> str:
+        """All steps for a person to read, and the result in the last line."""
+        steps = render(self.steps, self.pods, verbose=verbose, hidden_comments=self.hidden_comments)
+        labels = f"{self.source.label} → {self.target.label}"
+        faults = "".join(f"\n{fault}" for fault in self.faults)
+        return f"{self.probe['description']}  ({labels})\n{steps}{faults}\n{self.result}"
+
+    @property
+    def result(self) -> str:
+        """The answer, or where the probe was seen last and why there is none."""
+        answer = self.answer
+        seen = "" if answer["answered"] else last_seen(self.steps, self.pods)
+        return "; ".join(filter(None, (answer["text"], seen, answer["cause"])))
+
+
+async def trace(
+    status: Status,
+    source: str,
+    target: str,
+    *,
+    namespace: str = "default",
+    udp: bool = False,
+    timeout_s: float = DEFAULT_TIMEOUT_S,
+) -> Traced:
+    """Send a probe from a node or pod to ``target``: an address, node, pod or Service, and port.
+
+    Raises UsageError for a name that does not exist, PodwireError if the source is silent.
+    """
+    config = KubeConfig.from_file(status["kubeconfig"])
+    async with RestClient(config, user_agent="podwire-trace") as connected:
+        # One that hangs would keep the trace waiting for a minute.
+        is_away = status["controlplane"].get("fault")
+        client = cast("RestClient", _NoApi()) if is_away else connected
+        try:
+            ends = await find_ends(client, status, source, target, namespace, udp)
+        except ApiUnreachableError:
+            if fault := status["controlplane"].get("fault"):
+                why = describe_fault("controlplane", fault)
+                raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
+            raise
+        names = await pod_names(client)
+        silent = await _silent_nodes(status)
+        async with contextlib.AsyncExitStack() as stack:
+            nodes: dict[str, Control] = {
+                node["name"]: await stack.enter_async_context(ControlClient(node["control"]))
+                for node in status["nodes"]
+                if node["name"] not in silent
+            }
+            cuts = read_cuts(status["directory"])
+            traced = await follow(client, status, ends, names, nodes, silent, cuts, udp, timeout_s)
+    return traced._replace(faults=tuple(_lasting_faults(status)))
+
+
+class _NoApi:
+    """In place of an API server that is at fault."""
+
+    async def get(self, *args: Any, **options: Any) -> Any:
+        raise ApiUnreachableError("the control plane has an injected fault", sent=False)
+
+    list = get
+
+
+def _lasting_faults(status: Status) -> Iterator[str]:
+    """What fails without a trace of its own in the steps."""
+    for role in (*status["nodes"], status["controlplane"], status["etcd"]):
+        if role.get("pause_s"):
+            yield describe_slowness(role["name"], role["pause_s"])
+    for server in (status["controlplane"], status["etcd"]):
+        if server.get("fault"):
+            yield describe_fault(server["name"], server["fault"])
+    yield from program_faults(read_cuts(status["directory"]))
+
+
+def program_faults(cuts: Iterable[Cut]) -> Iterator[str]:
+    """The programs that fail because of these cuts."""
+    return (f"{cut} (podwire heal)" for cut in cuts if cut.program)
+
+
+class Control(Protocol):
+    """The control socket of a node, as far as traces need it."""
+
+    async def call(self, method: str, **params: Any) -> Any: ...
+
+
+async def find_ends(
+    client: RestClient, status: Status, source: str, target: str, namespace: str, udp: bool
+) -> tuple[Source, Target]:
+    """Where the probe starts and ends; raises UsageError."""
+    begin = await _source(client, status, source, namespace)
+    return begin, await _target(client, status, target, namespace, udp)
+
+
+async def follow(
+    client: RestClient,
+    status: Status,
+    ends: tuple[Source, Target],
+    names: dict[str, str],
+    nodes: Mapping[str, Control],
+    silent: Mapping[str, str],
+    cuts: Iterable[Cut],
+    udp: bool,
+    timeout_s: float,
+) -> Traced:
+    """Send the probe.
+
+    ``names`` has pods by their addresses, ``nodes`` all nodes that answer, ``silent`` why others do
+    not.
+    """
+    begin, end = ends
+    if begin.node not in nodes:
+        raise PodwireError(silent[begin.node])
+    probe = await nodes[begin.node].call(
+        "probe_plan", src=begin.ip, dst=end.ip, port=end.port, udp=udp
+    )
+    await asyncio.gather(*(node.call("trace_arm", probe=probe) for node in nodes.values()))
+    answer = await nodes[begin.node].call("probe", probe=probe, timeout_s=timeout_s)
+    collected = await asyncio.gather(
+        *(node.call("trace_collect", probe=probe) for node in nodes.values())
+    )
+    spaces = await asyncio.gather(*(node.call("netns") for node in nodes.values()))
+    pods = {
+        space["name"]: names[ip]
+        for part in spaces
+        for space in part
+        for ip in space["addresses"]
+        if space["name"] != "root" and ip in names
+    }
+    steps = sorted((step for part in collected for step in part), key=lambda step: step["at"])
+    cause = ""
+    if not answer["ok"]:
+        by_ip = {node["ip"]: silent.get(node["name"], "") for node in status["nodes"]}
+        cause = (
+            silent_machine(steps, by_ip)
+            or cut_link(steps, _owners(nodes, spaces), cuts)
+            or await _service_cause(client, end, udp)
+            or refusing(steps, pods)
+            or nobodys(
+                end.ip,
+                status.get("pod_cidr") or "",
+                status.get("service_cidr") or "",
+                {*_owners(nodes, spaces), *await _service_addresses(client)},
+            )
+            or await _missing_route(nodes, dict(zip(nodes, spaces, strict=True)), steps)
+        )
+    network = status["network"]
+    hidden = networks.find(network).hidden_comments if network else ""
+    return Traced(begin, end, probe, steps, pods, {**answer, "cause": cause}, hidden)
+
+
+def _owners(nodes: Iterable[str], spaces: Iterable[list[dict[str, Any]]]) -> dict[str, str]:
+    """The nodes of all addresses, those of pods too."""
+    found = zip(nodes, spaces, strict=True)
+    return {ip: name for name, part in found for space in part for ip in space["addresses"]}
+
+
+async def _silent_nodes(status: Status) -> dict[str, str]:
+    """Why some nodes cannot take part, by their names."""
+    nodes = status["nodes"]
+    problems = await asyncio.gather(*map(check_node, nodes), return_exceptions=True)
+    silent = {}
+    for node, problem in zip(nodes, problems, strict=True):
+        if isinstance(problem, PodwireError):
+            silent[node["name"]] = str(problem)
+        elif problem is not None:
+            raise problem
+        elif not node["ready"]:
+            silent[node["name"]] = f"{node['name']} is not running; see 'podwire status'"
+    return silent
+
+
+async def _missing_route(
+    nodes: Mapping[str, Control],
+    spaces: Mapping[str, list[dict[str, Any]]],
+    steps: list[dict[str, Any]],
+) -> str:
+    """The route that a node on the probe's way lacks, there or back."""
+    seen = addresses_of(steps)
+    owners = {ip: name for ip, name in _owners(spaces, spaces.values()).items() if ip in seen}
+    asked = sorted(({step["node"] for step in steps} | {*owners.values()}) & nodes.keys())
+    answers = await asyncio.gather(
+        *(nodes[name].call("routes_to", addresses=sorted(owners)) for name in asked)
+    )
+    return missing_route(dict(zip(asked, answers, strict=True)), owners)
+
+
+async def _service_cause(client: RestClient, target: Target, udp: bool) -> str:
+    """What the Service at the target's address lacks, if there is one."""
+    try:
+        services = (await client.list(SERVICES)).items
+        slices = (await client.list(ENDPOINTSLICES)).items
+    except (PodwireError, OSError):
+        return ""
+    return service_cause(services, slices, target.ip, target.port, udp)
+
+
+async def _service_addresses(client: RestClient) -> set[str]:
+    """All that Services have, of the cluster and outside."""
+    try:
+        services = (await client.list(SERVICES)).items
+    except (PodwireError, OSError):
+        return set()
+    found = set()
+    for service in services:
+        spec, balancer = service["spec"], (service.get("status") or {}).get("loadBalancer") or {}
+        found |= {*(spec.get("clusterIPs") or ()), *(spec.get("externalIPs") or ())}
+        found |= {str(each.get("ip")) for each in balancer.get("ingress") or ()}
+    return found
+
+
+# Those of ``podwire status`` that are no nodes.
+SERVERS: Final = ("etcd", "controlplane")
+# What may follow the namespace where pods call a Service of another one.
+CLUSTER_DOMAINS: Final = ("", "svc", "svc.cluster.local")
+
+
+async def _source(client: RestClient, status: Status, name: str, namespace: str) -> Source:
+    for node in status["nodes"]:
+        if node["name"] == name:
+            return Source(name, name, node["ip"])
+    name = await find_pod(client, name, namespace)
+    pod = await _get(client, PODS, name, namespace)
+    if pod is None:
+        raise UsageError(f"FROM: {name!r} is neither a node nor a pod in namespace {namespace!r}")
+    ip = pod.get("status", {}).get("podIP")
+    if not ip:
+        raise UsageError(f"FROM: pod {name!r} has no address yet")
+    # Kubernetes may call a node by its address.
+    on = pod["spec"]["nodeName"]
+    host = next((node["name"] for node in status["nodes"] if node.get("node_name") == on), on)
+    return Source(name, host, ip)
+
+
+async def _target(
+    client: RestClient, status: Status, label: str, namespace: str, udp: bool
+) -> Target:
+    name, colon, port_text = label.partition(":")
+    if colon and not is_port(port_text):
+        is_name = not port_name(port_text)
+        number = await _named_port(client, name, port_text, namespace) if is_name else 0
+        if not number:
+            raise UsageError(f"TO: {port_text!r} is not a port")
+        found = await _target(client, status, f"{name}:{number}", namespace, udp)
+        return found._replace(label=label)
+    port = int(port_text or 0)
+    if udp and not port:
+        raise UsageError(f"TO: a UDP probe needs a port: {name}:PORT")
+    with contextlib.suppress(UsageError):
+        parse_ip(name)
+        return Target(label, name, port)
+    for node in status["nodes"]:
+        if node["name"] == name:
+            return Target(label, node["ip"], port)
+    kind = kind_called(name)
+    if kind == SERVICES:
+        name = name.partition("/")[2]
+    elif kind is not None:
+        name = await find_pod(client, name, namespace)
+    service = None
+    if kind in (None, SERVICES):
+        service = await _get(client, SERVICES, name, namespace)
+    ip = "None" if service is None else service["spec"].get("clusterIP") or "None"
+    if service is not None and ip != "None":
+        # Who calls the name of both a pod and a Service, as of 'podwire run', means the Service.
+        ports = service["spec"].get("ports") or ()
+        if kind == SERVICES or any(each.get("port") == port for each in ports):
+            return Target(label, ip, port)
+    pod = None if kind == SERVICES else await _get(client, PODS, name, namespace)
+    if pod is not None:
+        ip = pod.get("status", {}).get("podIP")
+        if not ip:
+            raise UsageError(f"TO: pod {name!r} has no address yet")
+        return Target(label, ip, port)
+    if service is not None:
+        if ip == "None":
+            raise UsageError(
+                f"TO: Service {name!r} has no cluster IP; trace one of its pods instead"
+            )
+        return Target(label, ip, port)
+    first, _, rest = name.partition(".")
+    other, _, domain = rest.partition(".")
+    if other and domain in CLUSTER_DOMAINS:
+        found = await _target(client, status, f"{first}{colon}{port_text}", other, udp)
+        return found._replace(label=label)
+    if name in SERVERS and (ip := status[name].get("ip")):
+        return Target(label, ip, port)
+    raise UsageError(
+        f"TO: {name!r} is not an address, a node, or a pod or Service in namespace {namespace!r}"
+    )
+
+
+async def _named_port(client: RestClient, name: str, port: str, namespace: str) -> int:
+    """The number of a port that a Service or a container calls so, 0 if there is none."""
+    first, _, rest = name.partition(".")
+    namespace = rest.partition(".")[0] or namespace
+    service = await _get(client, SERVICES, first, namespace)
+    for each in () if service is None else service["spec"].get("ports") or ():
+        if each.get("name") == port:
+            return int(each["port"])
+    pod = await _get(client, PODS, first, namespace)
+    for container in () if pod is None else pod["spec"].get("containers") or ():
+        for each in container.get("ports") or ():
+            if each.get("name") == port:
+                return int(each["containerPort"])
+    return 0
+
+
+async def _get(
+    client: RestClient, resource: Resource, name: str, namespace: str
+) -> dict[str, Any] | None:
+    try:
+        return dict(await client.get(resource, namespace, name))
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return None
+
+
+async def pod_names(client: RestClient) -> dict[str, str]:
+    """Address → name of every pod that has its own network namespace."""
+    try:
+        pods = await client.list(PODS)
+    except (PodwireError, OSError):
+        return {}  # the trace works without names if the API server is down
+    return {
+        pod["status"]["podIP"]: pod["metadata"]["name"]
+        for pod in pods.items
+        if pod.get("status", {}).get("podIP") and not pod["spec"].get("hostNetwork")
+    }

@@ -1,0 +1,145 @@
+"""The role controlplane.  Its code is imported in its own process: nodes must not have it."""
+
+from __future__ import annotations
+
+import gc
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.state.credentials import (
+    CONTROLLERS,
+    KUBELET_CLIENT,
+    MASTERS,
+    NODE,
+    SCHEDULER,
+    Credentials,
+)
+from podwire.emulator.host.sockets.guard import FOR_ALL
+from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener, listen_tcp
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    import socket
+
+    from podwire.emulator.base.cpython.generated_code import GeneratedCode
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+
+# New objects after which the collector looks at them.  Requests leave few cycles, and with Python's
+# 700 the search would be a tenth of their time.
+COLLECT_AFTER: Final = 10_000
+# The mode of the unix socket.
+PRIVATE: Final = 0o600
+
+
+async def run(
+    plan: ClusterPlan, generated: GeneratedCode, listener: socket.socket | None, env: RoleEnv
+) -> None:
+    """Run the control plane of this cluster until cancelled.
+
+    ``listener`` is the supervisor's socket at the API server's address.
+    """
+    # Nodes start at the same time: listen now, so that their connections wait during the imports.
+    try:
+        if listener is None:
+            listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
+        else:
+            listener.listen(BACKLOG)  # it does not after ``podwire crash``
+    except OSError:
+        listener = None  # the API server tries again and reports the error
+    local = _listen_locally(plan)
+    # Imports create many objects and no garbage: collecting would be a twentieth of their time.
+    gc.disable()
+    with generated.in_use():
+        import_code()
+        from podwire.emulator.cluster.components import controlplane
+    generated.save()
+    gc.freeze()
+    gc.set_threshold(COLLECT_AFTER)
+    gc.enable()
+    config = controlplane_config(plan, Credentials.read(plan.pki))
+    await controlplane.run_controlplane(config, env, listener, local)
+
+
+def _listen_locally(plan: ClusterPlan) -> socket.socket | None:
+    """Listen for the cluster's own processes, which otherwise use its port."""
+    try:
+        return UnixListener(str(plan.api_socket), PRIVATE).socket
+    except (OSError, UsageError):
+        return None
+
+
+def import_code() -> None:
+    """Import all that a control plane runs."""
+    import podwire.agents.apiserver.compaction
+    import podwire.agents.apiserver.etcd_store
+    import podwire.emulator.cluster.components.controlplane  # noqa: F401
+    from podwire.agents.controllers import table
+    from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
+
+    load_kinds()
+    for name in table.CONTROLLERS:
+        table.load(name)
+
+
+def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeConfig:
+    """The access to the API server of a role that is the user ``user``."""
+    ca_pem = credentials.ca.read_text()
+    return KubeConfig(plan.server, ca_pem=ca_pem, token=credentials.token(user))
+
+
+def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlPlaneConfig:
+    from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy, UserInfo
+    from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
+    from podwire.emulator.cluster.components.first_objects import first_objects
+
+    network = plan.spec.network.control_plane()
+    tokens = {user.token: UserInfo(user.name, user.groups) for user in credentials.users.values()}
+    if plan.spec.rbac:
+        # A node that runs alone, without the cluster file, does not know of RBAC: all its programs
+        # are this user.  Other nodes have tokens of their own.
+        tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
+    front = credentials.front_proxy
+    apiserver = ApiServerConfig(
+        listen_host=plan.api_host,
+        listen_port=plan.api_port,
+        etcd_endpoints=plan.etcd_endpoints,
+        etcd_access=plan.spec.etcd_access,
+        etcd_is_ours=plan.embedded_etcd,
+        tls_cert=str(credentials.apiserver.cert),
+        tls_key=str(credentials.apiserver.key),
+        client_ca=str(credentials.ca),
+        service_cidr=str(plan.spec.service_cidr),
+        advertise_ip=format_ip(plan.spec.control_plane_ip),
+        advertise_port=plan.api_port,
+        kubelet_token=credentials.token(KUBELET_CLIENT),
+        kubelet_ca=str(credentials.ca),
+        front_proxy=FrontProxy(str(front.cert), str(front.key), str(credentials.front_proxy_ca)),
+        tokens=tokens,
+        node_port_range=plan.spec.node_ports,
+        definitions=network.definitions,
+        first_objects=first_objects(credentials.ca.read_text(), plan.spec.era, plan.spec.addons),
+        always_serves_metrics=plan.spec.addons.metrics,
+        storage_roots=network.storage_roots,
+        admissions=network.admissions,
+        era=plan.spec.era,
+        evict_after_s=plan.spec.timings.evict_after_s,
+        rbac=plan.spec.rbac,
+        component_key=credentials.token(NODE),
+        accounts={plan.spec.network.account: tuple(network.rules)} if network.rules else {},
+    )
+    return ControlPlaneConfig(
+        apiserver,
+        kubeconfig(plan, credentials, CONTROLLERS),
+        kubeconfig(plan, credentials, SCHEDULER),
+        network,
+        format_ip(plan.spec.service_cidr.host(10)) if plan.spec.dns else "",
+        plan.spec.era,
+        plan.spec.timings.not_ready_after_s,
+        str(plan.spec.balancer_pool or ""),
+        str(credentials.ca),
+        str(credentials.ca.with_suffix(".key")),
+        plan.spec.addons,
+    )

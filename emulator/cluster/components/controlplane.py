@@ -1,0 +1,107 @@
+"""The control plane role: API server, scheduler and controllers in one process.
+
+The latter two reach the API server inside the process; everybody else uses its port.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from podwire.agents.apiserver.daemon import run_apiserver
+from podwire.agents.apiserver.inside import InsideAccess
+from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
+from podwire.agents.pod_network import ControlPlane
+from podwire.agents.scheduler.daemon import SchedulerConfig, run_scheduler
+from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons
+
+if TYPE_CHECKING:
+    import socket
+
+    from podwire.agents.apiserver.config import ApiServerConfig
+    from podwire.agents.pod_network import ControlPlaneNetwork
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.kube.client.config import KubeConfig
+
+
+@dataclass(frozen=True, slots=True)
+class ControlPlaneConfig:
+    """Configuration of the API server, the other roles' API access, and the pod network's part."""
+
+    apiserver: ApiServerConfig
+    controllers: KubeConfig
+    scheduler: KubeConfig
+    network: ControlPlaneNetwork
+    cluster_dns: str = ""
+    era: str = "modern"
+    # --node-monitor-grace-period.
+    not_ready_after_s: float = NodeTimings().monitor_grace_s
+    balancer_pool: str = ""
+    # The files of the CA that signs certificates for users.
+    signing_cert: str = ""
+    signing_key: str = ""
+    addons: Addons = DEFAULT_ADDONS
+
+
+async def run_controlplane(
+    config: ControlPlaneConfig,
+    env: RoleEnv,
+    listener: socket.socket | None = None,
+    local: socket.socket | None = None,
+) -> None:
+    """Run until cancelled; ready when API server, scheduler and all controllers are ready.
+
+    ``listener`` is a listening socket for the API server; it opens its own without one.  At
+    ``local`` it serves without TLS.
+    """
+    serving = asyncio.Event()
+    not_ready = {"controllers", "scheduler", *config.network.controllers}
+
+    def daemon_ready(name: str) -> None:
+        not_ready.discard(name)
+        if not not_ready:
+            env.ready(f"https://{config.apiserver.listen_host}:{config.apiserver.listen_port}")
+
+    def daemon_env(name: str) -> RoleEnv:
+        child = env.child(name)
+        return dataclasses.replace(child, on_ready=lambda _: daemon_ready(name))
+
+    api_env = dataclasses.replace(env.child("apiserver"), on_ready=lambda _: serving.set())
+    api, inside = config.apiserver, InsideAccess()
+    plane = ControlPlane(
+        env, config.controllers, api.etcd_endpoints, api.etcd_access, serving=serving
+    )
+    async with asyncio.TaskGroup() as group:
+        group.create_task(config.network.run(plane, daemon_env), name="controlplane.network")
+        group.create_task(
+            run_apiserver(config.apiserver, api_env, listener, inside, local), name="apiserver"
+        )
+        await serving.wait()
+        group.create_task(
+            run_controllers(
+                ControllersConfig(
+                    config.controllers,
+                    cluster_dns=config.cluster_dns,
+                    era=config.era,
+                    balancer_pool=config.balancer_pool,
+                    installs_ingress=config.addons.ingress,
+                    storage_class=config.addons.storage_class,
+                    signing_cert=config.signing_cert,
+                    signing_key=config.signing_key,
+                    nodes=NodeTimings(monitor_grace_s=config.not_ready_after_s),
+                    # Kubelets measure with each heartbeat, so more often where these are.
+                    autoscale_period_s=min(15.0, 0.3 * config.not_ready_after_s),
+                    connect=inside.client,
+                ),
+                daemon_env("controllers"),
+            ),
+            name="controllers",
+        )
+        group.create_task(
+            run_scheduler(
+                SchedulerConfig(config.scheduler, connect=inside.client), daemon_env("scheduler")
+            ),
+            name="scheduler",
+        )

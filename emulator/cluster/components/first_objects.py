@@ -1,0 +1,40 @@
+"""What controllers make in every new cluster as soon as they run, for the API server to begin with.
+
+One write of all these takes as long as each of theirs.  The controllers see that nothing is
+missing, and care for the objects from then on.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.apiserver.bootstrap import NAMESPACES
+from podwire.agents.controllers.ingress.core import ingress_classes
+from podwire.agents.controllers.persistentvolume.core import default_class
+from podwire.agents.controllers.rootcacertpublisher.core import plan_root_ca
+from podwire.agents.controllers.serviceaccount.core import plan_account
+from podwire.agents.controllers.shared.core.actions import Create
+from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.agents.controllers.shared.core.actions import Action
+
+
+def first_objects(
+    ca_pem: str, era: str, addons: Addons = DEFAULT_ADDONS
+) -> tuple[dict[str, Any], ...]:
+    """The objects, without what the API server adds; ``ca_pem`` is the cluster's CA."""
+    actions: list[Action] = []
+    for name in NAMESPACES:
+        namespace = {"metadata": {"name": name}}
+        actions += plan_account(namespace, None).actions
+        actions += plan_root_ca(namespace, None, ca_pem).actions
+    if era == "modern" and addons.ingress:
+        actions += ingress_classes()
+    return (*_made_by(actions), default_class(addons.storage_class))
+
+
+def _made_by(actions: Iterable[Action]) -> list[dict[str, Any]]:
+    return [action.obj for action in actions if isinstance(action, Create)]

@@ -1,0 +1,144 @@
+"""The roles of a cluster as the zygote forks them, and what it imports before each.
+
+Imports take most of a start.  Only what the control plane and nodes have in common is imported
+before both: then one processor runs the control plane while another imports the code of nodes.
+
+A process that starts many clusters imports all of it once, and says so by ``have_ready``.  What is
+left for each of them is what has its addresses and credentials.
+"""
+
+from __future__ import annotations
+
+import functools
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.cpython.generated_code import generated_code
+from podwire.emulator.base.cpython.late_certificates import import_aiohttp
+from podwire.emulator.base.cpython.order import FEW_NODES, intern_names
+from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.cluster.supervisor.process import run_role
+from podwire.emulator.cluster.supervisor.zygote import NODES
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Callable, Coroutine
+    from typing import Any
+
+    from podwire.emulator.base.cpython.generated_code import GeneratedCode
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
+
+    Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+
+
+# The pod networks whose code this process has, or the one that it was forked from.
+_ready: Final[set[str]] = set()
+
+
+def have_ready(network: str) -> None:
+    """Say that this process has done all that clusters with a pod network have in common."""
+    _ready.add(network)
+
+
+class RoleTable:
+    """What each role of a plan runs."""
+
+    def __init__(self, plan: ClusterPlan, listener: socket.socket | None = None) -> None:
+        """``listener`` is the API server's, if it listens already."""
+        self._plan = plan
+        self._listener = listener
+        self._order_file: OrderFile | None = None
+        self._generated: GeneratedCode
+        self._nodes: dict[str, Role] = {}
+
+    def preparations(self) -> Preparations:
+        """See ``start_zygote``.
+
+        The cluster's credentials must be there before the control plane is forked.
+        """
+        if self._plan.is_disposable and self._plan.spec.network.name in _ready:
+            self._generated = generated_code()
+            return {"etcd": None, "controlplane": None, NODES: self._configure_nodes}
+        steps = {"controlplane": self._prepare_control_plane, NODES: self._prepare_nodes}
+        return {"etcd": self._prepare_etcd, **steps} if self._plan.embedded_etcd else steps
+
+    def _begin(self) -> None:
+        """Read what earlier clusters left, before any module is imported that it helps with."""
+        if not self._plan.is_disposable:
+            self._order_file = OrderFile(self._plan.spec.network.name)
+            if len(self._plan.nodes) > FEW_NODES:
+                intern_names(self._order_file.order)
+        self._generated = generated_code()
+
+    def _prepare_etcd(self) -> None:
+        self._begin()
+        with self._generated.in_use():
+            import podwire.etcd.client  # noqa: F401  # most of it is the server's, too
+
+    def _prepare_control_plane(self) -> None:
+        """Import what both the control plane and nodes need."""
+        if not self._plan.embedded_etcd:
+            self._begin()
+        with self._generated.in_use(with_attrs=True):
+            import_aiohttp()
+            import podwire.agents.pod_network
+            import podwire.emulator.cluster.components.control_plane_role
+            import podwire.emulator.kube.client.informer
+            import podwire.etcd.client  # noqa: F401
+
+    def _prepare_nodes(self) -> None:
+        with self._generated.in_use():
+            from podwire.emulator.cluster.components.roles import warm_up
+
+            self._nodes = warm_up(self._plan, self._order_file)
+        self._generated.save()
+
+    def _configure_nodes(self) -> None:
+        from podwire.emulator.cluster.components.roles import configure
+
+        self._nodes = configure(self._plan)
+
+    def run_child(self, child: Child) -> int:
+        """Run the role of a forked child process; returns its exit code."""
+        if self._listener is not None and child.role != "controlplane":
+            self._listener.close()
+        role = self._role(child)
+        is_open = self._plan.spec.is_open
+
+        async def run_guarded(env: RoleEnv) -> None:
+            env = replace(env, gathers=child.gathers)
+            await role(env.guarded_as(is_open=is_open, option="podwire up --open"))
+
+        return run_role(
+            run_guarded,
+            name=child.role,
+            on_ready=child.ready,
+            on_failed=child.failed,
+            lifeline=child.lifeline,
+            log_file=Path(child.log),
+        )
+
+    def _role(self, child: Child) -> Role:
+        if child.node is not None:
+            from podwire.emulator.cluster.components.roles import added_machine
+
+            return added_machine(self._plan, child.node)
+        if child.changes is not None:
+            from podwire.emulator.cluster.components.roles import node_after_changes
+
+            return node_after_changes(self._plan, child.changes, child.role)
+        if child.role in self._nodes:
+            return self._nodes[child.role]
+        if child.role == "etcd":
+            with self._generated.in_use():
+                from podwire.emulator.cluster.components import etcd_role
+            self._generated.save()
+            return functools.partial(etcd_role.run, self._plan)
+        from podwire.emulator.cluster.components import control_plane_role
+
+        return functools.partial(
+            control_plane_role.run, self._plan, self._generated, self._listener
+        )

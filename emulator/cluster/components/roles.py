@@ -1,0 +1,355 @@
+"""The code and configuration of a cluster's nodes.
+
+The zygote imports this module, and with it all code of nodes, which then share its memory.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import itertools
+import os
+import ssl
+from collections.abc import Coroutine, Mapping
+from dataclasses import replace
+from types import FunctionType, NoneType
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.kubelet.api.server import server_context
+from podwire.agents.kubelet.container import Container
+from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
+from podwire.agents.kubeproxy.iptables import first_rules
+from podwire.agents.node.boot import mac_of
+from podwire.agents.node.config import NodeConfig, Relay
+from podwire.agents.node.daemon import run_node
+from podwire.agents.node.garbage import collect_by_need, collect_when_idle
+from podwire.agents.node.underlay_map import UnderlayEntry, expect
+from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS, make_all_immortal
+from podwire.emulator.base.cpython.memory import fill_gaps, fill_pools
+from podwire.emulator.base.cpython.order import FEW_NODES, move_code_together
+from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.cpython.order_recorder import OrderRecorder
+from podwire.emulator.base.tls.buffers import warm_up_handshakes
+from podwire.emulator.cluster.components.control_plane_role import kubeconfig
+from podwire.emulator.cluster.spec.cluster_file import NodeSpec
+from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
+from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
+from podwire.emulator.cluster.state.directory import CUTS
+from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.host.oci.node_images import node_names
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.commands.table import node_commands
+from podwire.etcd.core.http2 import huffman
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+    from typing import Any
+
+    from podwire.agents.pod_network import Network
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.kube.client.config import KubeConfig
+
+    Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+
+# Images and commands that many nodes run.  They are imported before the fork: a node that imports a
+# command itself needs up to 2 MB more.  The others are imported when they are first used, to start
+# faster.
+SHARED_IMAGES: Final = ("nginx", "busybox")
+SHARED_COMMANDS: Final = ("sh", "ip", "sleep", "echo", "test", "cat", "wget", "curl")
+# What a node's first lines of log, tasks and files ask abstract classes about.  The answer is no,
+# which these remember; but to find out, they ask all their subclasses: 300 KiB of copied pages.
+UNRELATED: Final = (
+    (Coroutine, (FunctionType, NoneType, list, asyncio.Task)),
+    (Mapping, (str,)),
+    (os.PathLike, (str,)),
+)
+# More nodes than this for each processor are a crowd.
+NODES_PER_PROCESSOR: Final = 8
+# A ready node collects no garbage while the others start, each of which takes up to this long.
+START_OF_A_NODE_S: Final = 0.15
+# The nice value of a crowd's nodes: a tenth of the CPU weight of etcd and the control plane.
+NODE_NICENESS: Final = 10
+
+
+def warm_up(plan: ClusterPlan, order_file: OrderFile | None) -> dict[str, Role]:
+    """Import and compute in the parent process what all nodes need, so that they share its memory.
+
+    Returns the role of each node, by its name.
+    """
+    has_many = is_crowd(len(plan.nodes), os.cpu_count() or 1)
+    if plan.is_disposable and not has_many:
+        # Few nodes that live for a test need not save memory: it would take a tenth of their start.
+        _share_beginning(plan.spec.network)
+        return configure(plan)
+    order_file = order_file or OrderFile(plan.spec.network.name)
+    credentials = Credentials.read(plan.pki)
+    client = _share_contexts(plan, credentials)
+    if client is not None:
+        pair = credentials.apiserver
+        warm_up_handshakes(client, pair.cert, pair.key, plan.api_host)
+    if has_many:
+        # Cluster DNS.  Whoever needs what cannot be imported says so himself.
+        with contextlib.suppress(ImportError, OSError):
+            import podwire.emulator.userland.dns.asking
+            import podwire.emulator.userland.images.coredns  # noqa: F401
+    share_code(plan.spec.network)
+    saves_memory = len(plan.nodes) > FEW_NODES
+    immortalizes = HAS_IMMORTALS and saves_memory
+    fill_gaps()  # so that the moved code lies together, too
+    if immortalizes:
+        fill_pools()
+    order = order_file.order
+    if saves_memory and not move_code_together(order):
+        order = replace(order, is_current=False)
+    roles = roles_of(plan, credentials)
+    if not (plan.is_disposable or (order.is_current and order.with_pods)):
+        first = max(plan.nodes, key=lambda node: node.spec.takes_pods).spec.name
+        with contextlib.suppress(OSError):  # no order is recorded then
+            recorder = OrderRecorder(order, order_file, run_pod=Container.run)
+            roles[first] = functools.partial(recorder.record, roles[first])
+    if immortalizes:
+        make_all_immortal()
+        fill_pools()
+    fill_gaps()
+    return roles
+
+
+def configure(plan: ClusterPlan) -> dict[str, Role]:
+    """The same where the code is there already: what depends on the cluster's credentials."""
+    credentials = Credentials.read(plan.pki)
+    _share_contexts(plan, credentials)
+    return roles_of(plan, credentials)
+
+
+def _share_contexts(plan: ClusterPlan, credentials: Credentials) -> ssl.SSLContext | None:
+    """Make the TLS contexts that all nodes use; returns that of clients of the API server."""
+    with contextlib.suppress(OSError, ssl.SSLError):  # the kubelets report it
+        server_context(str(credentials.kubelet.cert), str(credentials.kubelet.key))
+    return kubeconfig(plan, credentials, NODE).ssl_context()
+
+
+def share_code(network: Network) -> None:
+    """Import what all nodes run, and learn to read the rules that all of them have."""
+    _share_beginning(network)
+    for image in SHARED_IMAGES:
+        default_registry().resolve(image)
+    for command in SHARED_COMMANDS:
+        node_commands().find(command)
+    # Last, since imports may have them forget it.
+    for abstract, others in UNRELATED:
+        for other in others:
+            issubclass(other, abstract)
+
+
+def _share_beginning(network: Network) -> None:
+    """The part of it that nodes need until they are ready."""
+    network.warm_up()
+    _learn_rules(network.pod_cidr)
+    huffman.decode(huffman.encode(b"?"))  # makes its tables
+
+
+@functools.cache  # a process that this one was forked from may have done it
+def _learn_rules(pod_cidr: Prefix) -> None:
+    for rules in first_rules(ProxyNode("node", "127.0.0.1", cluster_cidr=pod_cidr)):
+        learn_rules(rules)
+
+
+def roles_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Role]:
+    """The roles of a plan's nodes."""
+    niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
+    nodes = nodes_of(plan)
+    expect(nodes)
+    return {
+        node.spec.name: functools.partial(
+            _run_node, node_config(plan, node, credentials, nodes), niceness
+        )
+        for node in plan.nodes
+    }
+
+
+def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Role:
+    """The role of a machine that is not in the plan; for ``fields`` see ``laptop_fields``."""
+    node = _added(plan, fields)
+    return _later(replace(plan, nodes=(*plan.nodes, node)), node, joins_later=True)
+
+
+def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str) -> Role:
+    """The role of a node when some have joined or left; see ``membership.changes``.
+
+    New nodes can have the real addresses of those that have left: it must not confuse them.
+    """
+    stay = (node for node in plan.nodes if node.spec.name not in changes["left"])
+    joined = (_added(plan, fields) for fields in changes["joined"])
+    plan = replace(plan, nodes=(*stay, *joined))
+    node = next(node for node in plan.nodes if node.spec.name == name)
+    return _later(plan, node, joins_later=node.spec.has_kubelet)
+
+
+def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
+    network = Prefix.of(fields["ip"], fields["length"])
+    spec = NodeSpec(
+        fields["name"],
+        fields["ip"],
+        network,
+        fields["gateway"],
+        has_kubelet=fields.get("has_kubelet", True),
+    )
+    ports = (plan.spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
+    return NodePlan(spec, fields["host"], False, *ports)
+
+
+def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Role:
+    """The role of a node that starts when others run already."""
+    config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
+    return functools.partial(_run_node, replace(config, joins_later=joins_later), 0)
+
+
+def is_crowd(nodes: int, processors: int) -> bool:
+    """Whether it pays to import what some nodes need later: less memory, but a later start."""
+    return nodes > NODES_PER_PROCESSOR * processors
+
+
+def nodes_niceness(nodes: int, processors: int) -> int:
+    """The nice value of a cluster's nodes.
+
+    If a hundred nodes start on two processors with normal priority, supervisor, etcd and control
+    plane get a fiftieth of a processor each, though all nodes wait for them.  Events then also
+    reach nodes one by one instead of many at once, which takes twice the processor time.
+    """
+    return NODE_NICENESS if is_crowd(nodes, processors) else 0
+
+
+async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
+    if niceness:
+        os.nice(niceness)
+        # It does not take the processor from a server that wakes it.
+        with contextlib.suppress(OSError):
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+    collect_by_need(in_crowd=env.gathers)
+    after_s = len(config.nodes) * START_OF_A_NODE_S if env.gathers else 0.0
+    collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
+    try:
+        await run_node(config, env)
+    finally:
+        collecting.cancel()
+
+
+def etcd_relays(ip: int, endpoints: Sequence[str]) -> list[Relay]:
+    """Make etcd's endpoints reachable from the emulated network at the address ``ip``.
+
+    The ports are the real ones; of several endpoints with one port, the later have the next free.
+    """
+    relays: list[Relay] = []
+    for url in endpoints:
+        host, _, text = url.rpartition("//")[2].rstrip("/").rpartition(":")
+        taken = {relay.port for relay in relays}
+        port = next(port for port in itertools.count(int(text)) if port not in taken)
+        relays.append(Relay(ip, port, host.strip("[]"), int(text), "etcd"))
+    return relays
+
+
+def nodes_of(plan: ClusterPlan, *, kubelets: bool = True) -> tuple[UnderlayEntry, ...]:
+    """The addresses of all nodes, or of the machines without a kubelet, in the file's order."""
+    return tuple(
+        UnderlayEntry(
+            node.spec.name,
+            format_ip(node.spec.ip),
+            format_mac(mac_of(node.spec.ip)),
+            node.host,
+            node.vxlan_port,
+            node.carrier_port,
+            plan.spec.network.ports.bgp,
+        )
+        for node in plan.nodes
+        if node.spec.has_kubelet == kubelets
+    )
+
+
+def node_config(
+    plan: ClusterPlan,
+    node: NodePlan,
+    credentials: Credentials,
+    nodes: tuple[UnderlayEntry, ...],
+) -> NodeConfig:
+    """The configuration of a node; pass the same ``nodes_of`` tuple to all, to share its memory."""
+    relays = [
+        Relay(
+            plan.spec.control_plane_ip,
+            plan.api_port,
+            plan.api_host,
+            plan.api_port,
+            "controlplane",
+            str(plan.api_socket),
+        ),
+    ]
+    relays += etcd_relays(plan.spec.etcd_ip, plan.etcd_endpoints)
+    bridge = plan.spec.docker_bridge
+    config = NodeConfig(
+        name=node.spec.name,
+        node_name=plan.spec.node_name(node.spec),
+        ip=node.spec.ip,
+        network=node.spec.network,
+        gateway=node.spec.gateway,
+        site=plan.spec.node_network,
+        host=node.host,
+        shared_host=node.shared_host,
+        vxlan_port=node.vxlan_port,
+        carrier_port=node.carrier_port,
+        kubelet_port=node.kubelet_port,
+        etcd_endpoints=plan.etcd_endpoints,
+        etcd_access=plan.spec.etcd_access,
+        kubeconfig=kubeconfig(plan, credentials, NODE),
+        kubelet_cert=credentials.kubelet.cert,
+        kubelet_key=credentials.kubelet.key,
+        kubelet_token=credentials.token(KUBELET_CLIENT),
+        root=plan.node_root(node.spec.name),
+        control_socket=plan.socket(node.spec.name),
+        pod_network=plan.spec.network,
+        nodes=nodes,
+        machines=nodes_of(plan, kubelets=False),
+        cluster_dns=plan.spec.service_cidr.host(10),
+        external_dns=plan.spec.external_dns,
+        era=plan.spec.era,
+        proxy_mode=plan.spec.proxy_mode,
+        relays=tuple(relays),
+        labels=node.spec.labels,
+        taints=node.spec.taints,
+        is_schedulable=node.spec.is_schedulable,
+        has_kubelet=node.spec.has_kubelet,
+        published=node.spec.published,
+        heartbeat_s=plan.spec.timings.heartbeat_s,
+        files=node.spec.files,
+        images=node.spec.images,
+        image_store=image_folder() if plan.spec.image_source else None,
+        host_paths=plan.spec.host_paths,
+        image_names=(
+            node_names(plan.directory, node.spec.name) if plan.spec.image_source == "kind" else None
+        ),
+        pulls_images=plan.spec.image_source == "registry",
+        joins_last=node.spec.joins_last and plan.spec.dns,
+        docker_bridge=None if bridge is None else (bridge.ip, bridge.length),
+        cuts_file=plan.directory / CUTS,
+        emulates_control=plan.spec.emulates_control,
+        admin_kubeconfig=credentials.kubeconfig(ADMIN),
+    )
+    return _with_users(config, plan, credentials) if plan.spec.rbac else config
+
+
+def _with_users(config: NodeConfig, plan: ClusterPlan, credentials: Credentials) -> NodeConfig:
+    """The configuration with a user for each of the node's programs, for RBAC."""
+    from podwire.agents.apiserver.rbac.component_tokens import component_token
+
+    def acting_as(user: str) -> KubeConfig:
+        return replace(config.kubeconfig, token=component_token(credentials.token(NODE), user))
+
+    others = {
+        "kube-proxy": acting_as("system:kube-proxy"),
+        "network": acting_as(f"system:serviceaccount:kube-system:{plan.spec.network.account}"),
+        "kubeadm": kubeconfig(plan, credentials, ADMIN),
+    }
+    user = f"system:node:{config.kubernetes_name}"
+    return replace(config, kubeconfig=acting_as(user), others=others)

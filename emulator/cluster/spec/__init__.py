@@ -1,0 +1,1 @@
+"""The cluster file, its validation, and the addresses planned from it."""

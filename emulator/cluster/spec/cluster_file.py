@@ -1,0 +1,501 @@
+"""Reads and validates the cluster file; docs/cluster-file.md lists its fields.
+
+Every field has a default, and unknown fields are errors.  To add a field, read it through
+``Fields`` and describe it in ``field_descriptions.py``; ``make generate`` then adds it to the
+JSON Schema and the reference.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons, read_addons
+from podwire.emulator.cluster.spec.balancer_pool import read_pool
+from podwire.emulator.cluster.spec.default_networks import (
+    FIRST_NODE_OFFSET,
+    default_node_network,
+    with_default_pod_cidr,
+)
+from podwire.emulator.cluster.spec.external_dns import read_external_dns
+from podwire.emulator.cluster.spec.fields import PREFIX_PATTERN, TOP, Fields, type_name
+from podwire.emulator.cluster.spec.node_fields import (
+    read_files,
+    read_host_paths,
+    read_images,
+    read_labels_and_taints,
+    read_published,
+)
+from podwire.emulator.cluster.spec.proxy_mode import read_mode
+from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.agents.kubeproxy.core.model import Mode
+    from podwire.agents.node.core.published import PublishedPort
+    from podwire.agents.pod_network import Network
+
+API_VERSION: Final = "podwire.dev/v1alpha1"
+
+DEFAULT_NODE_COUNT: Final = 3
+# Each node is a process with about 10 MB and a few file descriptors.  On a laptop, a larger number
+# is most likely a typing error.
+MAX_NODES: Final = 1000
+# Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
+# processor time a node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
+MAX_EMULATED_CONTROL: Final = 5
+CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
+# Whose behaviour and output people know from courses: CoreOS in 2017, kubeadm in 2018.
+ERAS: Final = ("modern", "2018", "2017")
+MAX_NAME: Final = 40
+MAX_NODE_NAME: Final = 63
+# RFC 1123 labels.
+_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
+_NODE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
+# The other processes of a cluster; their logs and sockets have these names.
+ROLES: Final = ("supervisor", "etcd", "controlplane")
+_ETCD_ENDPOINT: Final = re.compile(r"(https?://)?[^\s/,]+:[0-9]{1,5}/?")
+
+# Where pods' images may come from.
+BUILT_IN: Final = "built-in"
+IMAGE_SOURCES: Final = (BUILT_IN, "local", "registry", "kind")
+
+# What Kubernetes calls a node: its host name, or its address as CoreOS' scripts have it.
+NODE_NAMES: Final = ("hostname", "address")
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSpec:
+    """One node: its name, and its emulated address, subnet and default gateway.
+
+    A machine without a kubelet is no Kubernetes node, but one can log in to it.
+    """
+
+    name: str
+    ip: int
+    network: Prefix
+    gateway: int
+    labels: dict[str, str] = field(default_factory=dict)
+    taints: tuple[dict[str, str], ...] = ()
+    is_schedulable: bool = True
+    has_kubelet: bool = True
+    # Ports of this machine that lead to it.
+    published: tuple[PublishedPort, ...] = ()
+    # What is on its disk when it first boots: texts by name, in its user's home, and images.
+    files: dict[str, str] = field(default_factory=dict)
+    images: tuple[str, ...] = ()
+    # It joins when the pods of cluster DNS are on other nodes.
+    joins_last: bool = False
+
+    @property
+    def takes_pods(self) -> bool:
+        return self.has_kubelet and self.is_schedulable
+
+
+@dataclass(frozen=True, slots=True)
+class Interface:
+    """An address and its prefix length."""
+
+    ip: int
+    length: int
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSpec:
+    """A validated cluster file; addresses are integers, ``node_ports`` is inclusive."""
+
+    name: str
+    network: Network
+    service_cidr: Prefix
+    node_ports: tuple[int, int]
+    node_network: Prefix
+    gateway: int
+    control_plane_ip: int
+    etcd_ip: int
+    etcd_endpoints: tuple[str, ...]
+    nodes: tuple[NodeSpec, ...]
+    docker_bridge: Interface | None = None
+    etcd_access: EtcdAccess = NO_ACCESS
+    # Requests to the API server and etcd and BGP sessions take the emulated network.
+    emulates_control: bool = True
+    # Other users of this machine can use servers without credentials, such as etcd.
+    is_open: bool = False
+    # Cluster DNS is installed; names outside the cluster are resolved by the host.
+    dns: bool = True
+    external_dns: bool | tuple[str, int] = False
+    # The time whose programs nodes run, one of ERAS.
+    era: str = "modern"
+    # What Kubernetes calls its nodes, one of NODE_NAMES.
+    node_names: str = "hostname"
+    timings: Timings = DEFAULT_TIMINGS
+    # The API server judges requests by roles and bindings.
+    rbac: bool = False
+    # What Services of type LoadBalancer get their addresses from.
+    balancer_pool: Prefix | None = None
+    # Where images come from that are not built in: "local" for loaded ones, "registry" for
+    # these and what registries have, "kind" for those of ``podwire kind load``, "" for none.
+    image_source: str = ""
+    # Folders of this machine below which real containers may mount a hostPath.
+    host_paths: tuple[str, ...] = ()
+    # What kube-proxy programs on nodes.
+    proxy_mode: Mode = "iptables"
+    addons: Addons = DEFAULT_ADDONS
+
+    def node_name(self, node: NodeSpec) -> str:
+        """The name of the Node object."""
+        return node.name if self.node_names == "hostname" else format_ip(node.ip)
+
+    def roles(self) -> tuple[str, ...]:
+        """The names of all its processes."""
+        return (*ROLES, *(node.name for node in self.nodes))
+
+
+def load_spec(
+    text: str | None,
+    *,
+    name: str | None = None,
+    nodes: int | list[Mapping[str, Any]] | None = None,
+    network: str | None = None,
+    pod_cidr: str | None = None,
+    etcd_endpoints: tuple[str, ...] = (),
+    etcd_access: EtcdAccess = NO_ACCESS,
+    is_open: bool = False,
+    dns: bool | None = None,
+    era: str | None = None,
+    rbac: bool = False,
+    control_traffic: str | None = None,
+    changed_nodes: Sequence[Mapping[str, Any]] = (),
+) -> ClusterSpec:
+    """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
+
+    ``changed_nodes`` are all nodes after some were added or removed; the networks stay the same.
+    Raises UsageError with the field's path.
+    """
+    document = _document(text) if text else {}
+    _refuse_other_tools(document)
+    top = Fields(document, TOP)
+    if (version := top.text("apiVersion", API_VERSION)) != API_VERSION:
+        hint = "; use 'kubectl apply -f' for Kubernetes objects" if "metadata" in top else ""
+        raise UsageError(f"apiVersion: {version!r} is not supported (use {API_VERSION}{hint})")
+    if (kind := top.text("kind", "Cluster")) != "Cluster":
+        raise UsageError(f"kind: {kind!r} is not supported (use Cluster)")
+    name_in_file = top.text("name", "podwire")
+    cluster_name = name or name_in_file
+    check_cluster_name(cluster_name)
+    listed = top.get("nodes", DEFAULT_NODE_COUNT)
+    asked = listed if nodes is None else nodes
+    network_spec = _network(top.get("network", {}), network, pod_cidr, asked)
+    service_cidr = top.prefix("serviceCIDR", "10.3.0.0/16")
+    node_net = Fields(top.get("nodeNetwork", {}), "nodeNetwork")
+    node_network = node_net.prefix("cidr", default_node_network(asked))
+    gateway = node_net.ip("gateway", node_network.network + 1)
+    node_net.refuse_unknown()
+    control_plane = Fields(top.get("controlPlane", {}), "controlPlane")
+    control_plane_ip = control_plane.ip("ip", node_network.network + 101)
+    control_plane.refuse_unknown()
+    etcd = Fields(top.get("etcd", {}), "etcd")
+    etcd_ip = etcd.ip("ip", node_network.network + 51)
+    endpoints = _endpoints(etcd.get("endpoints", []), etcd_endpoints)
+    access = _access(etcd, etcd_access, endpoints)
+    etcd.refuse_unknown()
+    node_ports = top.ports("nodePortRange", "30000-32767")
+    docker_bridge = None
+    if "dockerBridge" in top:
+        docker_bridge = Interface(*top.interface("dockerBridge", 0, 16))
+    else:
+        top.get("dockerBridge", None)
+    dns_in_file = top.boolean("dns", default=True)
+    external_dns = read_external_dns(top)
+    traffic_in_file = top.choice("controlTraffic", "auto", CONTROL_TRAFFIC)
+    control_traffic = control_traffic or traffic_in_file
+    era_in_file = top.choice("era", "modern", ERAS)
+    open_in_file = top.boolean("open", False)
+    node_names = top.choice("nodeNames", "hostname", NODE_NAMES)
+    timings = read_timings(Fields(top.get("timings", {}), "timings"))
+    rbac_in_file = top.boolean("rbac", default=False)
+    images = Fields(top.get("images", {}), "images")
+    source = images.choice("source", BUILT_IN, IMAGE_SOURCES)
+    host_paths = read_host_paths(images)
+    images.refuse_unknown()
+    era = era or era_in_file
+    proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era)
+    node_specs = _nodes(list(changed_nodes) or asked, node_network, gateway)
+    machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
+    pool = read_pool(top, node_network, machines, by_default=era == "modern")
+    addons = read_addons(Fields(top.get("addons", {}), "addons"))
+    _declare_custom_fields(top, etcd)
+    top.refuse_unknown()
+    spec = ClusterSpec(
+        cluster_name,
+        network_spec,
+        service_cidr,
+        node_ports,
+        node_network,
+        gateway,
+        control_plane_ip,
+        etcd_ip,
+        endpoints,
+        node_specs,
+        docker_bridge,
+        access,
+        control_traffic == "emulated"
+        or (control_traffic == "auto" and len(node_specs) <= MAX_EMULATED_CONTROL),
+        is_open or open_in_file,
+        dns_in_file if dns is None else dns,
+        external_dns,
+        era,
+        node_names,
+        timings,
+        rbac or rbac_in_file,
+        pool,
+        "" if source == BUILT_IN else source,
+        host_paths,
+        proxy_mode,
+        addons,
+    )
+    _check_conflicts(spec)
+    return spec
+
+
+def _declare_custom_fields(top: Fields, etcd: Fields) -> None:
+    """Declare for the schema what this module checks without the methods of ``Fields``."""
+    top.declare("apiVersion", enum=(API_VERSION,))
+    top.declare("kind", enum=("Cluster",))
+    top.declare("name", pattern=_NAME.pattern, maxLength=MAX_NAME)
+    top.declare("dockerBridge", type="string", pattern=PREFIX_PATTERN)
+    top.declare("nodes", type=("integer", "array"), minimum=1, maximum=MAX_NODES)
+    top.declare("nodes", minItems=1, maxItems=MAX_NODES)
+    # A string in the list is a node's name.
+    top.declare("nodes", items={"type": ("string", "object"), "pattern": _NODE_NAME.pattern})
+    endpoint = {"type": "string", "pattern": _ETCD_ENDPOINT.pattern}
+    etcd.declare("endpoints", type="array", items=endpoint)
+
+
+def _document(text: str) -> Any:
+    try:
+        # Without a cluster file the parser is a tenth of the command's imports.
+        from podwire.emulator.base.files.yamltext import load_yaml
+
+        documents = [each for each in load_yaml(text, repeated_keys=True) if each is not None]
+    except UsageError as error:
+        raise UsageError(f"cluster file is not YAML: {error}") from None
+    if len(documents) > 1:
+        raise UsageError(f"cluster file: {len(documents)} YAML documents, expected one")
+    return documents[0] if documents else {}
+
+
+def _refuse_other_tools(document: Any) -> None:
+    """Raise UsageError for a cluster file of kind or k3d, with its translation for Podwire."""
+    version = document.get("apiVersion") if isinstance(document, dict) else None
+    if not isinstance(version, str) or not version.startswith(("kind.", "k3d.")):
+        return
+    from podwire.emulator.cluster.spec.other_tools import translate
+
+    found = translate(document)
+    if found is None:
+        return
+    tool, text = found
+    try:
+        load_spec(text)
+    except UsageError as error:
+        text += f"# Fix this first: {error}\n"
+    raise UsageError(
+        f"this cluster file is for {tool}; here is the Podwire equivalent:\n\n{text.rstrip()}"
+    )
+
+
+def check_cluster_name(name: str) -> None:
+    """Raise UsageError if ``name`` cannot be the name of a directory and a kubeconfig context."""
+    if len(name) > MAX_NAME or not _NAME.fullmatch(name):
+        raise UsageError(
+            f"name: {name!r} is not a valid cluster name (lower-case letters, digits and '-', at "
+            "most 40)"
+        )
+
+
+def with_node(spec: ClusterSpec, name: str, ip: str) -> ClusterSpec:
+    """The cluster with one more node; empty values are chosen as for a cluster file.
+
+    After ``kube-1`` comes ``kube-2``.  Raises UsageError if name or address are taken.
+    """
+    taken = {node.name for node in spec.nodes}
+    addresses = {node.ip for node in spec.nodes}
+    index = len(spec.nodes)
+    if len(spec.nodes) >= MAX_NODES:
+        raise UsageError(f"a cluster has at most {MAX_NODES} nodes")
+    numbered = re.fullmatch(r"(.+-)\d+", spec.nodes[-1].name) if spec.nodes else None
+    begin = numbered[1] if numbered else "node-"
+    while (not name and f"{begin}{index}" in taken) or (
+        not ip and spec.node_network.network + FIRST_NODE_OFFSET + index in addresses
+    ):
+        index += 1
+    entry = {"name": name or f"{begin}{index}"} | ({"ip": ip} if ip else {})
+    try:
+        node = _node(entry, index, spec.node_network, spec.gateway)
+        wanted = replace(spec, nodes=(*spec.nodes, node))
+        _check_conflicts(wanted)
+    except UsageError as error:
+        raise UsageError(str(error).replace(f"nodes[{index}].", "").replace(
+            f"nodes[{len(spec.nodes)}].", "")) from None  # fmt: skip
+    return wanted
+
+
+def check_node_name(name: str, where: str) -> None:
+    """Raise UsageError if ``name`` cannot be the host name of a node and the name of its files."""
+    if len(name) > MAX_NODE_NAME or not _NODE_NAME.fullmatch(name):
+        raise UsageError(
+            f"{where}: {name!r} is not a valid node name (lower-case letters, digits, '-' and '.')"
+        )
+    if name in ROLES:
+        raise UsageError(f"{where}: {name!r} is the name of another process; choose another")
+
+
+def _network(
+    value: object, type_override: str | None, cidr_override: str | None, nodes: object
+) -> Network:
+    """Read ``network``, a name or a mapping; options of the command line override its fields."""
+    fields = Fields({"type": value} if isinstance(value, str) else value, "network")
+    in_file = fields.text("type", networks.DEFAULT)
+    kind = networks.find(type_override or in_file)
+    pod_cidr = fields.prefix("podCIDR", kind.default_pod_cidr)
+    if cidr_override is not None:
+        try:
+            pod_cidr = Prefix.parse(cidr_override)
+        except UsageError as error:
+            raise UsageError(f"--pod-cidr: {error}") from None
+    if cidr_override is None and "podCIDR" not in fields:
+        network = with_default_pod_cidr(kind, fields, nodes)
+    else:
+        network = kind.read(fields, pod_cidr)
+    fields.refuse_unknown()
+    return network
+
+
+def _access(etcd: Fields, override: EtcdAccess, endpoints: tuple[str, ...]) -> EtcdAccess:
+    """The credentials for an external etcd; options of the command line replace all in the file."""
+    texts = [etcd.text(name, "") for name in ("user", "password", "cacert", "cert", "key")]
+    try:
+        access = EtcdAccess.parse(*texts) if override == NO_ACCESS else override
+    except UsageError as error:
+        raise UsageError(str(error).replace("--", "etcd.")) from None
+    if access != NO_ACCESS and not endpoints:
+        raise UsageError(
+            "--user, --cacert, --cert, --key: the built-in etcd has no authentication; these are "
+            "for an etcd given with --etcd-endpoints (or etcd.endpoints)"
+        )
+    return access
+
+
+def _endpoints(listed: object, override: tuple[str, ...]) -> tuple[str, ...]:
+    """The URLs of an external etcd; empty for the built-in one."""
+    if not isinstance(listed, list):
+        raise UsageError(f"etcd.endpoints: expected a list of URLs, found {type_name(listed)}")
+    where = "--etcd-endpoints" if override else "etcd.endpoints"
+    for url in override or listed:
+        if not isinstance(url, str) or not _ETCD_ENDPOINT.fullmatch(url):
+            raise UsageError(f"{where}: {url!r} is not an endpoint (expected http://HOST:PORT)")
+    return override or tuple(listed)
+
+
+def _nodes(value: object, network: Prefix, gateway: int) -> tuple[NodeSpec, ...]:
+    if isinstance(value, bool) or not isinstance(value, (int, list)):
+        raise UsageError(f"nodes: expected a number or a list, found {type_name(value)}")
+    count = value if isinstance(value, int) else len(value)
+    if count < 1:
+        raise UsageError("nodes: a cluster needs at least 1 node")
+    if count > MAX_NODES:
+        raise UsageError(f"nodes: at most {MAX_NODES} are supported on one host, got {count}")
+    items = [{}] * count if isinstance(value, int) else value
+    return tuple(_node(item, index, network, gateway) for index, item in enumerate(items))
+
+
+def _node(item: object, index: int, network: Prefix, gateway: int) -> NodeSpec:
+    where = f"nodes[{index}]"
+    fields = Fields({"name": item} if isinstance(item, str) else item, where)
+    name = fields.text("name", f"node-{index}")
+    fields.declare("name", pattern=_NODE_NAME.pattern, maxLength=MAX_NODE_NAME)
+    check_node_name(name, f"{where}.name")
+    offset = FIRST_NODE_OFFSET + index
+    if offset >= network.size - 1 and "ip" not in fields:
+        raise UsageError(
+            f"nodeNetwork.cidr: {network} has no address for node number {index + 1}; "
+            "use a shorter prefix"
+        )
+    ip, length = fields.interface("ip", network.network + offset, network.length)
+    own = Prefix.of(ip, length)
+    own_gateway = fields.ip("gateway", gateway if gateway in own else own.network + 1)
+    if own_gateway not in own:
+        raise UsageError(
+            f"{where}.gateway: {format_ip(own_gateway)} is not in {own}, the network of "
+            f"{format_ip(ip)}/{length}"
+        )
+    labels, taints = read_labels_and_taints(fields)
+    is_schedulable = fields.boolean("schedulable", default=True)
+    has_kubelet = fields.boolean("kubelet", default=True)
+    published = read_published(fields)
+    node = NodeSpec(
+        name,
+        ip,
+        own,
+        own_gateway,
+        labels,
+        taints,
+        is_schedulable,
+        has_kubelet,
+        published,
+        files=read_files(fields),
+        images=read_images(fields),
+        joins_last=fields.boolean("joinsLast", default=False),
+    )
+    fields.refuse_unknown()
+    return node
+
+
+def _check_conflicts(spec: ClusterSpec) -> None:
+    """Check names, addresses and ranges for duplicates and overlaps."""
+    names: dict[str, int] = {}
+    addresses: dict[int, str] = {spec.gateway: "nodeNetwork.gateway"}
+    addresses |= {
+        node.gateway: f"nodes[{index}].gateway"
+        for index, node in enumerate(spec.nodes)
+        if node.gateway != spec.gateway
+    }
+    if not any(node.has_kubelet for node in spec.nodes):
+        raise UsageError("nodes: a cluster needs at least 1 node with a kubelet")
+    for index, node in enumerate(spec.nodes):
+        if node.name in names:
+            raise UsageError(
+                f"nodes[{index}].name: {node.name!r} is already the name of "
+                f"nodes[{names[node.name]}]"
+            )
+        names[node.name] = index
+        if node.ip in addresses:
+            raise UsageError(
+                f"nodes[{index}].ip: {format_ip(node.ip)} is already {addresses[node.ip]}"
+            )
+        addresses[node.ip] = f"nodes[{index}].ip"
+        if node.ip not in spec.node_network:
+            raise UsageError(
+                f"nodes[{index}].ip: {format_ip(node.ip)} is not in nodeNetwork {spec.node_network}"
+            )
+    ranges = [
+        ("network.podCIDR", spec.network.pod_cidr),
+        ("serviceCIDR", spec.service_cidr),
+        ("nodeNetwork.cidr", spec.node_network),
+    ]
+    if spec.docker_bridge is not None:
+        bridge = Prefix.of(spec.docker_bridge.ip, spec.docker_bridge.length)
+        ranges.append(("dockerBridge", bridge))
+    for index, (name, prefix) in enumerate(ranges):
+        for other_name, other in ranges[index + 1 :]:
+            if prefix.overlaps(other):
+                raise UsageError(f"{name}: {prefix} overlaps {other_name} {other}")
+    if spec.service_cidr.length > 28:
+        raise UsageError(f"serviceCIDR: {spec.service_cidr} is too small (at most /28)")
+    spec.network.check_capacity(len(spec.nodes))

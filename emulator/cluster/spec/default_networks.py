@@ -1,0 +1,47 @@
+"""The networks of nodes and pods where the cluster file names none: they fit its nodes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix
+
+if TYPE_CHECKING:
+    from podwire.agents.pod_network import Network
+    from podwire.emulator.cluster.spec.fields import Fields
+
+# Tutorial 1's machines: etcd e1 .51, controller c1 .101, workers from .201 (w1) upwards.
+DEFAULT_NODE_NETWORK: Final = "172.17.4.0/22"
+FIRST_NODE_OFFSET: Final = 201
+# It contains the other one, so that addresses which a file gives stay valid.
+LARGE_NODE_NETWORK: Final = "172.17.0.0/21"
+# Up to so many nodes, pods have their network's usual range whether it suffices or not.
+USUAL_NODES: Final = 255
+# The ranges that are tried for more; the usual ones cannot grow, for Services' is beside them.
+LARGE_POD_CIDRS: Final = ("10.128.0.0/15", "10.128.0.0/14", "10.128.0.0/13", "10.128.0.0/12")
+
+
+def default_node_network(nodes: object) -> str:
+    """The network for ``nodes`` of a cluster file; a list may have addresses of its own."""
+    room = Prefix.parse(DEFAULT_NODE_NETWORK).size - 1 - FIRST_NODE_OFFSET
+    return LARGE_NODE_NETWORK if isinstance(nodes, int) and nodes > room else DEFAULT_NODE_NETWORK
+
+
+def with_default_pod_cidr(kind: type[Network], fields: Fields, nodes: object) -> Network:
+    """Read a network with the first range that has room for ``nodes`` of a cluster file.
+
+    If there is none it has the usual one, of which the check of the whole file says so.
+    """
+    usual = kind.read(fields, Prefix.parse(kind.default_pod_cidr))
+    count = len(nodes) if isinstance(nodes, list) else nodes
+    if not isinstance(count, int) or count <= USUAL_NODES:
+        return usual
+    for text in (kind.default_pod_cidr, *LARGE_POD_CIDRS):
+        try:
+            network = kind.read(fields, Prefix.parse(text))
+            network.check_capacity(count)
+        except UsageError:
+            continue
+        return network
+    return usual

@@ -1,0 +1,233 @@
+"""Plans the real addresses, ports and files that a cluster uses on this host.
+
+On Linux all of 127.0.0.0/8 is local, so a cluster takes one 127.X.0.0/16, its "block", and every
+process can use the port of the real program.  On other systems only 127.0.0.1 is local; there, a
+cluster takes a range of ports instead.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import zlib
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
+from podwire.emulator.net.addr import format_ip, parse_ip
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec
+
+ETCD_PORT: Final = 2379
+API_PORT: Final = 6443
+KUBELET_PORT: Final = 10250
+# The design's one port for everything that is not an encapsulation of its own.
+CARRIER_PORT: Final = 8473
+
+# 127.0-31 stay free for other programs (systemd-resolved uses 127.0.0.53, Debian 127.0.1.1).
+FIRST_BLOCK, LAST_BLOCK = 32, 254
+# Where all processes share 127.0.0.1, each cluster takes a range of ports (three for each node)
+# below the ephemeral ports (Linux: from 32768).
+SHARED_BASE_PORT: Final = 10000
+SHARED_PORTS_PER_CLUSTER: Final = 1024
+SHARED_CLUSTERS: Final = 22
+# Nodes by which a running cluster may grow; the kubelets' certificate names their addresses.
+MAX_ADDED: Final = 64
+# A cluster claims its block by binding this UDP port of the block's first address.  Where all share
+# 127.0.0.1, it binds the last port of its range, which no process uses.
+CLAIM_PORT: Final = 8470
+
+
+@dataclass(frozen=True, slots=True)
+class NodePlan:
+    """Address and ports of a node: ``host`` and ports are real, ``spec.ip`` is emulated.
+
+    ``shared_host`` is True if other nodes have the same ``host`` and differ only in their ports.
+    """
+
+    spec: NodeSpec
+    host: str
+    shared_host: bool
+    vxlan_port: int
+    carrier_port: int
+    kubelet_port: int
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterPlan:
+    """The real addresses and files of a cluster's processes."""
+
+    spec: ClusterSpec
+    directory: Path
+    # The folder of the control sockets: ``run/`` of the directory, or another if that path is too
+    # long (``sockets.py``).
+    sockets: Path
+    block: int
+    etcd_endpoints: tuple[str, ...]
+    etcd_host: str
+    etcd_port: int
+    api_host: str
+    api_port: int
+    nodes: tuple[NodePlan, ...]
+    # Its processes are killed at its end, and nobody wants its files.
+    is_disposable: bool = False
+
+    @property
+    def embedded_etcd(self) -> bool:
+        """True if the cluster runs its own etcd."""
+        return not self.spec.etcd_endpoints
+
+    @property
+    def server(self) -> str:
+        """The API server's URL."""
+        return f"https://{self.api_host}:{self.api_port}"
+
+    @property
+    def kubeconfig(self) -> Path:
+        return self.directory / "kubeconfig"
+
+    @property
+    def pki(self) -> Path:
+        return self.directory / "pki"
+
+    def socket(self, role: str) -> Path:
+        """The control socket of a role."""
+        return self.sockets / f"{role}{CONTROL_SUFFIX}"
+
+    @property
+    def api_socket(self) -> Path:
+        """Where this user's processes reach the API server without TLS."""
+        return self.sockets / "api"
+
+    def network_status(self, node: NodePlan) -> dict[str, Any]:
+        """The fields that the pod network adds to a node in ``podwire status``."""
+        return self.spec.network.node_status(node.host, self.socket(node.spec.name))
+
+    def has_address(self, host: str) -> bool:
+        """True if the address ``host`` is in the cluster's block."""
+        if loopback_is_routable():
+            return host.startswith(f"127.{self.block}.")
+        return host == "127.0.0.1"
+
+    def log(self, role: str) -> Path:
+        return self.directory / "logs" / f"{role}.log"
+
+    def node_root(self, name: str) -> Path:
+        """The directory that is ``/`` of a node."""
+        return self.directory / "nodes" / name
+
+
+def loopback_is_routable() -> bool:
+    """True if every address in 127.0.0.0/8 is local, as on Linux."""
+    return sys.platform == "linux" and os.environ.get("PODWIRE_UNDERLAY") != "shared"
+
+
+def preferred_block(name: str) -> int:
+    """The number X of the block 127.X.0.0/16 that a cluster of this name tries first."""
+    return FIRST_BLOCK + zlib.crc32(name.encode()) % (LAST_BLOCK - FIRST_BLOCK + 1)
+
+
+def _shared_ports(block: int) -> range:
+    """A cluster's ports if all share 127.0.0.1, without the last one, which claims the range."""
+    first = SHARED_BASE_PORT + block % SHARED_CLUSTERS * SHARED_PORTS_PER_CLUSTER
+    return range(first, first + SHARED_PORTS_PER_CLUSTER - 1)
+
+
+def claim_address(block: int) -> tuple[str, int]:
+    """The UDP address that a cluster binds to claim a block."""
+    if loopback_is_routable():
+        return f"127.{block}.0.1", CLAIM_PORT
+    return "127.0.0.1", _shared_ports(block).stop
+
+
+def describe_block(block: int) -> str:
+    """The addresses of a block, for messages."""
+    if loopback_is_routable():
+        return f"127.{block}.0.0/16"
+    ports = _shared_ports(block)
+    return f"127.0.0.1:{ports.start}-{ports.stop}"
+
+
+def _node_offset(index: int) -> int:
+    """A node's address in the block: 254 in each /24, so that none ends in .0 or .255."""
+    return (1 + index // 254 << 8) + 1 + index % 254
+
+
+def free_hosts(plan: ClusterPlan, count: int) -> list[str]:
+    """The next real addresses for nodes that are added while the cluster runs."""
+    taken = {node.host for node in plan.nodes}
+    base = parse_ip(f"127.{plan.block}.0.0")
+    numbers = range(len(plan.nodes) + count)
+    hosts = (format_ip(base + _node_offset(index)) for index in numbers)
+    return [host for host in hosts if host not in taken][:count]
+
+
+def kubelet_hosts(plan: ClusterPlan) -> list[str]:
+    """Return the addresses in the kubelets' certificate: all nodes, and room to add more."""
+    return [node.host for node in plan.nodes] + free_hosts(plan, MAX_ADDED)
+
+
+def plan_added_node(plan: ClusterPlan, spec: NodeSpec) -> NodePlan:
+    """The addresses of a node that joins the running cluster; the others keep theirs."""
+    if not loopback_is_routable():
+        raise UsageError(
+            "adding nodes requires a separate loopback address for each node, which this host "
+            "does not provide"
+        )
+    host = free_hosts(plan, 1)[0]
+    vxlan_port = plan.spec.network.ports.vxlan
+    return NodePlan(spec, host, False, vxlan_port, CARRIER_PORT, KUBELET_PORT)
+
+
+def make_plan(
+    spec: ClusterSpec, directory: Path, block: int, sockets: Path | None = None
+) -> ClusterPlan:
+    """Return the plan of a cluster in 127.<block>.0.0/16.
+
+    ``sockets`` is the folder of its control sockets (default: ``run/`` of the directory).
+    """
+    spread = loopback_is_routable()
+    base = parse_ip(f"127.{block}.0.0")
+    free = _shared_ports(block)
+    ports = iter(free)
+    if not spread and 2 + 3 * len(spec.nodes) > len(free):
+        raise UsageError(
+            f"nodes: at most {(len(free) - 2) // 3} are supported when all nodes share 127.0.0.1, "
+            f"got {len(spec.nodes)}"
+        )
+
+    def place(offset: int, port: int) -> tuple[str, int]:
+        return (format_ip(base + offset), port) if spread else ("127.0.0.1", next(ports))
+
+    etcd_host, etcd_port = place(51, ETCD_PORT)
+    api_host, api_port = place(101, API_PORT)
+    network = spec.network
+    if network.own_address_reason and not spread:
+        raise UsageError(
+            f"network: {network.name} needs a loopback address for every node: "
+            f"{network.own_address_reason}"
+        )
+    nodes = []
+    for index, node in enumerate(spec.nodes):
+        offset = _node_offset(index)
+        host, vxlan_port = place(offset, network.ports.vxlan)
+        carrier_port = place(offset, CARRIER_PORT)[1]
+        kubelet_port = place(offset, KUBELET_PORT)[1]
+        nodes.append(NodePlan(node, host, not spread, vxlan_port, carrier_port, kubelet_port))
+    endpoints = spec.etcd_endpoints or (f"http://{etcd_host}:{etcd_port}",)
+    return ClusterPlan(
+        spec,
+        directory,
+        sockets or directory / RUN,
+        block,
+        endpoints,
+        etcd_host,
+        etcd_port,
+        api_host,
+        api_port,
+        tuple(nodes),
+    )

@@ -1,0 +1,1 @@
+"""A cluster's directory: locks, credentials and stored state."""

@@ -1,0 +1,174 @@
+"""The cluster's certificate authority.
+
+One CA signs the API server's serving certificate, the admin's client certificate and each node's
+kubelet certificate, another one the certificate that the API server shows to extension servers.
+Import this module only to create certificates (see base/tls/certificates.py).
+
+Certificates that expire within a year are renewed when the directory is opened.  Keys and the CA's
+name stay the same.  So clients that trust the CA's old certificate accept new server certificates
+until the old one expires, a server with the new one accepts old client certificates, and service
+account tokens, which are signed with the API server's key, stay valid.
+"""
+
+from __future__ import annotations
+
+import copy
+import datetime
+from typing import TYPE_CHECKING, Final
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import hashes
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tls.certificates import (
+    general_name,
+    has_names,
+    is_valid_for,
+    make_key,
+    new_certificate,
+    read_certificate,
+    read_key,
+    write_certificate,
+)
+from podwire.emulator.cluster.state.pki import CertificateFiles
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
+
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+# A certificate that expires sooner than this is renewed at the cluster's start.
+RENEW_BEFORE: Final = datetime.timedelta(days=365)
+
+
+class Authority:
+    """A certificate authority, kept in one directory of mode 0700.
+
+    ``expired_at`` is set if the CA's certificate had expired and was renewed: clients that trust
+    only the old one need the new one.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        now: datetime.datetime,
+        file_name: str = "ca",
+        common_name: str = "kubernetes",
+    ) -> None:
+        """Load ``ca.crt`` and ``ca.key``, or create or renew them.  ``now`` has a time zone.
+
+        Raises UsageError for a key that cannot be used.
+        """
+        self.directory = directory
+        self._now = now
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self.ca = CertificateFiles(directory / f"{file_name}.crt", directory / f"{file_name}.key")
+        key = read_key(self.ca.key)
+        if key is None and self.ca.key.exists():
+            raise UsageError(
+                f"{self.ca.key}: not an EC key; remove {directory} to generate new credentials"
+            )
+        self._key = key or make_key(self.ca.key)
+        found = read_certificate(self.ca.cert)
+        if found is not None and found.public_key() != self._key.public_key():
+            found = None
+        self.expired_at: datetime.datetime | None = None
+        if found is not None and found.not_valid_after_utc < now:
+            self.expired_at = found.not_valid_after_utc
+        if found is None or not is_valid_for(found, now, RENEW_BEFORE):
+            own_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
+            found = self._make_ca(own_name if found is None else found.subject)
+            write_certificate(self.ca.cert, found)
+        self._cert = found
+
+    def in_directory(self, directory: Path, now: datetime.datetime) -> Authority:
+        """The same authority for another directory, which has its files."""
+        same = copy.copy(self)
+        same.directory, same._now = directory, now
+        same.ca = CertificateFiles(directory / self.ca.cert.name, directory / self.ca.key.name)
+        return same
+
+    def _make_ca(self, name: x509.Name) -> x509.Certificate:
+        builder = new_certificate(name, name, self._key.public_key(), self._now)
+        return (
+            builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(_usage(sign_certs=True), critical=True)
+            .add_extension(
+                x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()), critical=False
+            )
+            .sign(self._key, hashes.SHA256())
+        )
+
+    def issue(
+        self,
+        file_name: str,
+        common_name: str,
+        *,
+        groups: Iterable[str] = (),
+        names: Iterable[str] = (),
+    ) -> CertificateFiles:
+        """Return a certificate for a user (``groups`` are its O fields) or a server (``names``).
+
+        ``names`` are DNS names and IP addresses.  An existing certificate of that file name is
+        kept, unless it lacks one of the names, expires within a year or was signed by another CA.
+        An existing key is always kept.
+        """
+        names = list(names)
+        pair = CertificateFiles(
+            self.directory / f"{file_name}.crt", self.directory / f"{file_name}.key"
+        )
+        key = read_key(pair.key) or make_key(pair.key)
+        found = read_certificate(pair.cert)
+        if found is not None and self._is_usable(found, key, names):
+            return pair
+        attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
+        attributes.append(x509.NameAttribute(NameOID.COMMON_NAME, common_name))
+        alternatives = [general_name(name) for name in names]
+        purpose = (
+            ExtendedKeyUsageOID.SERVER_AUTH if alternatives else ExtendedKeyUsageOID.CLIENT_AUTH
+        )
+        builder = (
+            new_certificate(x509.Name(attributes), self._cert.subject, key.public_key(), self._now)
+            .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+            .add_extension(_usage(sign_certs=False), critical=True)
+            .add_extension(x509.ExtendedKeyUsage([purpose]), critical=False)
+            .add_extension(
+                x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key()),
+                critical=False,
+            )
+        )
+        if alternatives:
+            builder = builder.add_extension(
+                x509.SubjectAlternativeName(alternatives), critical=False
+            )
+        write_certificate(pair.cert, builder.sign(self._key, hashes.SHA256()))
+        return pair
+
+    def _is_usable(
+        self, cert: x509.Certificate, key: ec.EllipticCurvePrivateKey, names: list[str]
+    ) -> bool:
+        """True if this CA signed the certificate, and it has this key and all of ``names``."""
+        if not is_valid_for(cert, self._now, RENEW_BEFORE) or cert.public_key() != key.public_key():
+            return False
+        try:
+            cert.verify_directly_issued_by(self._cert)
+        except (ValueError, TypeError, InvalidSignature):
+            return False
+        return has_names(cert, names)
+
+
+def _usage(*, sign_certs: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=True,
+        content_commitment=False,
+        key_encipherment=not sign_certs,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=sign_certs,
+        crl_sign=sign_certs,
+        encipher_only=False,
+        decipher_only=False,
+    )

@@ -1,0 +1,146 @@
+"""Reserves one 127.X.0.0/16 of this host, a "block", for each cluster.
+
+A cluster claims its block by binding a UDP socket.  So clusters of other users and with another
+``PODWIRE_HOME`` see the claim too, and it ends with the cluster's last process.  Roles that are
+started one by one share the claim of their cluster.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import socket
+import time
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.plan import (
+    FIRST_BLOCK,
+    LAST_BLOCK,
+    claim_address,
+    describe_block,
+    loopback_is_routable,
+    preferred_block,
+)
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+# Files in the cluster's directory that are locked by roles that are started one by one: the first
+# while a role claims the block, the second as long as it shares the claim.
+CLAIMING: Final = "block.claiming"
+CLAIMED: Final = "block.claimed"
+# How long the processes of a cluster that was killed may take to end on a busy machine.
+ENDING_S: Final = 5.0
+PAUSE_S: Final = 0.02
+
+
+def claim_free_block(name: str, last: int | None = None) -> tuple[int, socket.socket]:
+    """Claim a block for a whole cluster; raises UsageError if none is free.
+
+    The block that is tried first is the cluster's last one or follows from its name, so that a
+    cluster usually has the same addresses at every start.
+    """
+    if last is not None and (claim := _claim_again(last)) is not None:
+        return last, claim
+    count = LAST_BLOCK - FIRST_BLOCK + 1
+    first = (last or preferred_block(name)) - FIRST_BLOCK
+    for step in range(count):
+        block = FIRST_BLOCK + (first + step) % count
+        claim = _bind(block, shared=False)
+        if claim is not None:
+            return block, claim
+    _check_port()
+    raise UsageError(f"all {count} loopback ranges are in use; take a cluster down first")
+
+
+def _claim_again(block: int) -> socket.socket | None:
+    """Claim a cluster's last block, which its own processes keep until the last has ended."""
+    deadline = time.monotonic() + ENDING_S
+    while (claim := _bind(block, shared=False)) is None and time.monotonic() < deadline:
+        time.sleep(PAUSE_S)
+    return claim
+
+
+def share_block(block: int, directory: Path) -> socket.socket:
+    """Claim a block, or share the claim with other roles of the cluster in ``directory``.
+
+    Returns a socket that must stay open while this role uses the addresses.  Raises UsageError if
+    another cluster has the block.
+    """
+    claiming = _open(directory / CLAIMING)
+    claimed = _open(directory / CLAIMED)
+    try:
+        fcntl.flock(claiming, fcntl.LOCK_EX)
+        first = _is_alone(claimed)
+        claim = _bind(block, shared=not first)
+        if claim is None:
+            _check_port()
+            raise UsageError(
+                f"{describe_block(block)}, the loopback range derived from this cluster's name, "
+                "is in use by another cluster, perhaps one with the same name in another "
+                "PODWIRE_HOME; choose another name with --cluster, and a separate etcd with "
+                "--etcd-endpoints"
+            )
+        # Other roles can bind the address from now on.  The shared lock tells them that the block
+        # is claimed; this process holds it until it ends.
+        claim.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        fcntl.flock(claimed, fcntl.LOCK_SH)
+    except BaseException:
+        os.close(claimed)
+        raise
+    finally:
+        os.close(claiming)
+    return claim
+
+
+def _check_port() -> None:
+    """Raise UsageError if another program has the port of the claims at every address."""
+    if not loopback_is_routable():
+        return
+    # The block after the last belongs to no cluster.
+    claim = _bind(LAST_BLOCK + 1, shared=False)
+    if claim is not None:
+        claim.close()
+        return
+    _, port = claim_address(LAST_BLOCK + 1)
+    raise UsageError(
+        f"another program is bound to UDP port {port} on all addresses, which clusters use to "
+        f"claim their loopback ranges; find it with 'ss -ulnp sport = :{port}' and stop it, or "
+        "change its port"
+    )
+
+
+def _open(path: Path) -> int:
+    return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+
+
+def _is_alone(lock: int) -> bool:
+    """Take the lock exclusively; returns False if other processes share it."""
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
+def _bind(block: int, *, shared: bool) -> socket.socket | None:
+    """Bind the UDP socket that claims a block, or return None if another cluster has it.
+
+    Raises UsageError if loopback addresses cannot be bound.
+    """
+    claim = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    address = claim_address(block)
+    try:
+        if shared:
+            claim.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        claim.bind(address)
+    except OSError as error:
+        claim.close()
+        if error.errno != errno.EADDRINUSE:
+            raise UsageError(
+                f"cannot use {address[0]}: {error.strerror}; is the loopback interface up?"
+            ) from None
+        return None
+    return claim

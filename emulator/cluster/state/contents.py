@@ -1,0 +1,119 @@
+"""Which files in a cluster's directory are Podwire's, and how to remove only those."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.request import RECORD
+from podwire.emulator.cluster.state.blocks import CLAIMED, CLAIMING
+from podwire.emulator.cluster.state.sockets import RUN
+from podwire.emulator.host.linux.user_namespace import remove_all
+from podwire.emulator.host.oci.node_images import NODE_IMAGES
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+PKI: Final = "pki"
+FOLDERS: Final = ("logs", "nodes", PKI)
+# Which links are cut (``podwire cut``).
+CUTS: Final = "cuts.json"
+# Locked while a process lives that ``podwire up`` forked; they outlive a killed supervisor.
+PROCESSES: Final = "processes.lock"
+# There if nobody wants the files after the cluster's end, however that came.
+DISPOSABLE: Final = "disposable"
+# Everything that a cluster has in its directory; any other entry is never removed.
+CONTENTS: Final = frozenset(
+    (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
+) | {NODE_IMAGES}
+# What a process leaves that is killed in ``replace_file``.
+_UNFINISHED: Final = re.compile(r"\.(.+)\.[0-9a-f]{16}")
+# Only a cluster has one of these; names such as "pki" or "logs" occur in any project.
+_SIGNATURES: Final = (f"{PKI}/system-node.kubeconfig", PROCESSES, CLAIMED)
+
+
+def _entries(directory: Path) -> list[str]:
+    try:
+        return sorted(os.listdir(directory))
+    except OSError:
+        return []  # it does not exist, or using it fails with a better message
+
+
+def _is_own(name: str) -> bool:
+    unfinished = _UNFINISHED.fullmatch(name)
+    return (unfinished[1] if unfinished else name) in CONTENTS
+
+
+def own_entries(directory: Path) -> list[str]:
+    """The names in a cluster's directory that Podwire created."""
+    return [name for name in _entries(directory) if _is_own(name)]
+
+
+def user_entries(directory: Path) -> list[str]:
+    """The names in a cluster's directory that somebody else created."""
+    return [name for name in _entries(directory) if not _is_own(name)]
+
+
+def foreign_entry(directory: Path) -> str | None:
+    """An entry that shows that the directory is not a cluster's; None if it is, or has no files."""
+    if any(os.path.lexists(directory / name) for name in _SIGNATURES):
+        return None
+    if others := user_entries(directory):
+        return others[0]
+    names = _entries(directory)
+    # A cluster that never came up, or a database restored for a new one.
+    if {*FOLDERS, RUN} <= {*names} or (
+        names == ["etcd"] and {"lock", "snap", "wal"} <= {*_entries(directory / "etcd")}
+    ):
+        return None
+    return next((name for name in names if _has_files(directory / name)), None)
+
+
+def _has_files(path: Path) -> bool:
+    return not path.is_dir() or any(files for _, _, files in os.walk(path))
+
+
+def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:
+    """Remove a cluster's files, and the directory unless the user has files in it.
+
+    If the directory is a link, as to another disk, that goes with it; links in it are not followed.
+    Removes all it can, then raises OSError, or UsageError if something is mounted in a node.
+    """
+    real = os.path.realpath(directory)
+    reject_mounts(directory / "nodes")
+    errors = []
+    for name in own_entries(directory):
+        path = os.path.join(real, name)
+        shutil.rmtree(path, ignore_errors=True)
+        try:
+            # Killed containers of real images leave directories that nobody may read.
+            remove_all(path)
+        except OSError as error:
+            errors.append(error)
+    if errors:
+        raise errors[0]
+    if not (keep_directory or _entries(directory)):
+        with contextlib.suppress(OSError):  # missing, or a mount point
+            os.rmdir(real)
+        if directory.is_symlink():
+            directory.unlink()
+
+
+def reject_mounts(directory: Path) -> None:
+    """Raise UsageError if something is mounted below ``directory``: removal would empty it."""
+    if directory.is_symlink():
+        return
+    try:
+        with open("/proc/self/mountinfo", "rb") as table:
+            fields = [line.split()[4] for line in table]
+    except OSError:
+        return  # not Linux
+    prefix = f"{os.path.realpath(directory)}/"
+    for field in fields:
+        point = os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda code: bytes([int(code[1], 8)]), field))
+        if point.startswith(prefix):
+            raise UsageError(f"{point} is a mount point, so its files were not removed; unmount it")

@@ -1,0 +1,58 @@
+"""Files of certificates and tokens."""
+
+from __future__ import annotations
+
+import csv
+import secrets
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.replace_file import replace_file
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
+
+
+@dataclass(frozen=True, slots=True)
+class CertificateFiles:
+    """Paths of a PEM certificate and its key."""
+
+    cert: Path
+    key: Path
+
+
+@dataclass(frozen=True, slots=True)
+class TokenUser:
+    """One line of the token file: a token, its user and the user's groups."""
+
+    token: str
+    name: str
+    groups: tuple[str, ...]
+
+
+def make_tokens(path: Path, users: Iterable[tuple[str, tuple[str, ...]]]) -> dict[str, TokenUser]:
+    """Return the tokens by user name; creates the file ``path`` if it does not exist.
+
+    Its format is that of kube-apiserver's static token file: ``token,user,uid,"group1,group2"``.
+    """
+    if not path.exists():
+        lines = [
+            f'{secrets.token_hex(16)},{name},{name},"{",".join(groups)}"\n'
+            for name, groups in users
+        ]
+        replace_file(path, "".join(lines).encode())
+    return read_tokens(path)
+
+
+def read_tokens(path: Path) -> dict[str, TokenUser]:
+    """Read a static token file; raises UsageError with the number of an invalid line."""
+    found: dict[str, TokenUser] = {}
+    with path.open(newline="") as file:
+        for number, row in enumerate(csv.reader(file), 1):
+            if len(row) < 3 or not row[0] or not row[1]:
+                raise UsageError(f'{path}:{number}: expected token,user,uid,"group1,group2"')
+            groups = tuple(filter(None, row[3].split(","))) if len(row) > 3 else ()
+            found[row[1]] = TokenUser(row[0], row[1], groups)
+    return found

@@ -1,0 +1,161 @@
+"""What ``podwire up`` does with what an earlier cluster of the name left, and what an end leaves.
+
+All of this is pure; ``stored.py`` reads and moves the files.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from enum import Enum
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+
+# Fields of ClusterSpec → those of the cluster file.  Credentials for etcd can change, as can the
+# users who are let in, whether there is DNS, whether roles count, and where images come from; the
+# name is that of the directory.
+FIELDS: Final = {
+    "network": "network",
+    "service_cidr": "serviceCIDR",
+    "node_ports": "nodePortRange",
+    "node_network": "nodeNetwork.cidr",
+    "gateway": "nodeNetwork.gateway",
+    "control_plane_ip": "controlPlane.ip",
+    "etcd_ip": "etcd.ip",
+    "etcd_endpoints": "etcd.endpoints",
+    "nodes": "nodes",
+    "docker_bridge": "dockerBridge",
+    "emulates_control": "controlTraffic",
+    "era": "era",
+    "node_names": "nodeNames",
+    "timings": "timings",
+    "addons": "addons",
+}
+IGNORED: Final = frozenset(
+    {
+        "name",
+        "etcd_access",
+        "is_open",
+        "dns",
+        "external_dns",
+        "rbac",
+        "balancer_pool",
+        "image_source",
+        "host_paths",
+        "proxy_mode",
+    }
+)
+# The longest name of a cluster.
+MAX_NAME: Final = 40
+
+
+class Traces(NamedTuple):
+    """What the files of nodes tell about a cluster without a record.
+
+    ``networks`` are the names in CNI's configurations, ``pod_ips`` the addresses that the plugin
+    host-local has assigned.
+    """
+
+    nodes: frozenset[str] = frozenset()
+    networks: frozenset[str] = frozenset()
+    pod_ips: frozenset[str] = frozenset()
+
+
+class Start(Enum):
+    """How a cluster starts."""
+
+    EMPTY = "empty"
+    RESUMED = "resumed"
+    # Empty, after the stored cluster was given another name.
+    ASIDE = "aside"
+
+
+def choose_start(
+    stored: ClusterSpec | Traces | None, wanted: ClusterSpec, *, fresh: bool
+) -> tuple[Start, tuple[str, ...]]:
+    """How ``wanted`` starts, and the fields in which the stored cluster differs from it.
+
+    ``stored`` is None if there is nothing to continue; ``fresh`` is the option.
+    """
+    if stored is None or fresh:
+        return Start.EMPTY, ()
+    found = (
+        _differences_of_traces(stored, wanted)
+        if isinstance(stored, Traces)
+        else differences(stored, wanted)
+    )
+    return (Start.ASIDE if found else Start.RESUMED), found
+
+
+def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
+    """The fields of the cluster file that differ."""
+    return tuple(
+        FIELDS[field.name]
+        for field in dataclasses.fields(wanted)
+        if field.name not in IGNORED and getattr(stored, field.name) != getattr(wanted, field.name)
+    )
+
+
+def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ...]:
+    """The same as far as it can be told; a node that never ran left nothing."""
+    found = []
+    if stored.networks and wanted.network.name not in stored.networks:
+        found.append("network")
+    elif any(parse_ip(ip) not in wanted.network.pod_cidr for ip in stored.pod_ips):
+        found.append("network.podCIDR")
+    if stored.nodes and stored.nodes != {node.name for node in wanted.nodes}:
+        found.append("nodes")
+    return tuple(found)
+
+
+def name_aside(name: str, taken: Iterable[str]) -> str:
+    """The name that a stored cluster gets when another one takes its own."""
+    taken = set(taken)
+    for number in range(1, 1000):
+        suffix = "-old" if number == 1 else f"-old{number}"
+        found = name[: MAX_NAME - len(suffix)].rstrip("-") + suffix
+        if found not in taken:
+            return found
+    raise UsageError(
+        f"there are too many stored clusters like {found!r}; remove some with 'podwire down --name'"
+    )
+
+
+class End(Enum):
+    """Why a cluster ended."""
+
+    DOWN = "podwire down"
+    STOP = "podwire stop"
+    # SIGINT or SIGTERM
+    SIGNAL = "a signal"
+    HANGUP = "the end of its terminal"
+    LIFETIME = "its lifetime"
+    # Whoever waited for its start has gone.
+    GIVEN_UP = "a start that was given up"
+    FAILURE = "a failure"
+
+
+class Keeping(NamedTuple):
+    """Decides whether the files of a cluster stay after its end."""
+
+    # It runs in a terminal, where Ctrl-C removes it.
+    in_foreground: bool
+    # It had objects when it started.
+    is_resumed: bool = False
+    # It starts empty each time and ends with a process, as that of a demo or of tests.
+    is_disposable: bool = False
+
+    def keeps(self, end: End, *, was_up: bool) -> bool:
+        """True if the next start continues the cluster."""
+        if end is End.DOWN or (end in (End.LIFETIME, End.SIGNAL) and self.is_disposable):
+            return False
+        # Nobody has seen a new cluster that did not come up.
+        if not was_up:
+            return self.is_resumed
+        return not (end is End.SIGNAL and self.in_foreground)

@@ -1,0 +1,177 @@
+"""Clusters that are not running, in their directories: what they were, and how they go on."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.networks import is_known
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.cluster.spec.request import RECORD, Record
+from podwire.emulator.cluster.state.directory import DISPOSABLE, PKI
+from podwire.emulator.cluster.state.home import home
+from podwire.emulator.cluster.state.resuming import Start, Traces, choose_start, name_aside
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.request import Request
+    from podwire.emulator.cluster.state.directory import ClusterDirectory
+
+# Where a node's root has them.
+_CNI_FOLDERS: Final = ("etc/cni/net.d", "etc/kubernetes/cni/net.d")
+PROVISIONED_VOLUMES: Final = "opt/local-path-provisioner"
+_POD_IPS: Final = "var/lib/cni/networks"
+
+
+def read_record(directory: Path) -> Record | None:
+    """The record in a cluster's directory; None if there is none, as in those of early versions."""
+    try:
+        text = (directory / RECORD).read_text()
+    except (OSError, ValueError):
+        return None
+    return Record.parse(text, directory.name)
+
+
+def write_record(directory: Path, record: Record) -> None:
+    """Write it; raises OSError."""
+    replace_file(directory / RECORD, record.to_json().encode())
+
+
+def save_to_disk(directory: Path) -> None:
+    """Have the disk store what a start needs beside the database, which stores itself.
+
+    Until then a crash of the machine can leave empty files.
+    """
+    folders = (directory / PKI, directory)
+    files = (folder / name for folder in folders for name in _names(folder))
+    for path in (*files, *folders, directory.parent):
+        with contextlib.suppress(OSError):
+            descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+            try:
+                os.fsync(descriptor)
+            finally:
+                os.close(descriptor)
+
+
+def has_state(directory: Path) -> bool:
+    """True if there is something to continue: the database, or credentials for an external one."""
+    if _names(directory / "etcd"):
+        return True
+    record = read_record(directory)
+    return record is not None and bool(record.request.etcd_endpoints)
+
+
+def holds_user_data(directory: Path) -> bool:
+    """True for a cluster, running or stopped, unless it was made to be thrown away."""
+    if (directory / DISPOSABLE).exists():
+        return False
+    return has_state(directory) or _has_volumes(directory)
+
+
+def reject_existing(directory: Path) -> None:
+    """Raise UsageError if an empty cluster in ``directory`` would delete one that the user has."""
+    if holds_user_data(directory):
+        raise UsageError(
+            f"cluster {directory.name!r} already exists and was not changed; choose another name, "
+            f"or remove it with 'podwire down --name {directory.name}'"
+        )
+
+
+def _has_volumes(directory: Path) -> bool:
+    """True if a node has files of provisioned volumes."""
+    nodes = directory / "nodes"
+    return any(_names(nodes / node / PROVISIONED_VOLUMES) for node in _names(nodes))
+
+
+def how_to_go_on(directory: Path) -> str:
+    """What users can do with a cluster that is not running, for messages."""
+    name = directory.name
+    command = "podwire up' with its cluster file and options"
+    if read_record(directory) is not None:
+        command = f"podwire start --name {name}'"
+    return f"'{command} resumes it, 'podwire down --name {name}' removes it"
+
+
+def open_directory(
+    directory: ClusterDirectory, wanted: ClusterSpec, *, fresh: bool
+) -> tuple[Start, str]:
+    """Prepare the directory, which is locked, for ``wanted``; returns how it starts.
+
+    The text says so to the user, "" for a new cluster.  Raises UsageError.
+    """
+    name, path = directory.name, directory.path
+    stored: ClusterSpec | Traces | None = None
+    before_changes: ClusterSpec | None = None
+    if not fresh and not has_state(path) and _has_volumes(path):
+        # Its roles were started one by one, with an external etcd.
+        raise UsageError(
+            f"{path / 'nodes'} contains persistent volume files of an earlier cluster {name!r}, "
+            "which 'podwire up' cannot resume; choose another name, or delete them with --fresh"
+        )
+    if not fresh and has_state(path):
+        record = read_record(path)
+        stored = _traces(path)
+        if record is not None:
+            # It fails if the network belongs to a package that is no longer installed.
+            with contextlib.suppress(UsageError):
+                stored = record.request.spec()
+                before_changes = record.request._replace(changed_nodes=()).spec()
+    # The cluster file does not know of nodes that were added or removed.
+    if before_changes is not None and before_changes.nodes == wanted.nodes:
+        stored = before_changes
+    start, found = choose_start(stored, wanted, fresh=fresh)
+    if start is Start.RESUMED:
+        directory.reopen(wanted.roles())
+        said = (
+            f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
+            "their addresses.\n'podwire up --fresh' starts empty."
+        )
+        return start, said
+    said = ""
+    if start is Start.ASIDE:
+        # Beside the directories are files such as .NAME.lock.
+        aside = name_aside(name, (entry.strip(".").partition(".")[0] for entry in _names(home())))
+        directory.move_to(aside)
+        said = (
+            f"The stored cluster {name!r} differs in {' and '.join(found)}: the new one starts "
+            "empty.\n"
+            f"The stored one was renamed to {aside!r}, in {home() / aside}:\n"
+            f"  podwire start --name {aside}   resumes it\n"
+            f"  podwire down --name {aside}    removes it"
+        )
+    directory.make(wanted.roles())
+    return start, said
+
+
+def with_changed_nodes(directory: Path, request: Request) -> Request:
+    """The request of a cluster that goes on, with the nodes that it had at its end."""
+    record = read_record(directory)
+    changed = () if record is None else record.request.changed_nodes
+    return request._replace(changed_nodes=changed)
+
+
+def _traces(directory: Path) -> Traces:
+    """What the nodes' files tell."""
+    nodes = _names(directory / "nodes")
+    networks, pod_ips = set(), set()
+    for node in nodes:
+        root = directory / "nodes" / node
+        for folder in _CNI_FOLDERS:
+            for file in _names(root / folder):
+                network = file.partition("-")[2].rpartition(".")[0]  # 10-flannel.conflist
+                if is_known(network):
+                    networks.add(network)
+        for network in _names(root / _POD_IPS):
+            pod_ips |= {ip for ip in _names(root / _POD_IPS / network) if ip[:1].isdecimal()}
+    return Traces(frozenset(nodes), frozenset(networks), frozenset(pod_ips))
+
+
+def _names(folder: Path) -> list[str]:
+    """The names in a folder; none if it cannot be read."""
+    with contextlib.suppress(OSError):
+        return sorted(os.listdir(folder))
+    return []

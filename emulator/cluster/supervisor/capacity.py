@@ -1,0 +1,80 @@
+"""Whether this machine has the memory and the processes that a cluster takes."""
+
+from __future__ import annotations
+
+import os
+import resource
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+# Supervisor, zygote, etcd and control plane.
+SERVERS: Final = 4
+SERVERS_BYTES: Final = 150_000_000
+# What a node takes, and what each other node adds to it; see docs/benchmarks.md.
+NODE_BYTES: Final = 7_500_000 if HAS_IMMORTALS else 14_700_000
+PEER_BYTES: Final = 2_500 if HAS_IMMORTALS else 4_400
+
+
+class Room(NamedTuple):
+    """What this process may still take; None where nothing limits it, or nothing says."""
+
+    memory_bytes: int | None
+    processes: int | None
+
+
+def shortage(nodes: int, room: Room, mesh_bytes: int = 0) -> str | None:
+    """One line that says what so many nodes take and what there is; None if they fit."""
+    needed = SERVERS_BYTES + nodes * (NODE_BYTES + nodes * PEER_BYTES) + mesh_bytes
+    lacks = []
+    if room.memory_bytes is not None and needed > room.memory_bytes:
+        lacks.append(f"{needed / 1e9:.2f} GB of memory ({room.memory_bytes / 1e9:.2f} GB are free)")
+    if room.processes is not None and SERVERS + nodes > room.processes:
+        lacks.append(f"{SERVERS + nodes} processes ({room.processes} are allowed)")
+    if not lacks:
+        return None
+    takes = "1 node needs" if nodes == 1 else f"{nodes} nodes need"
+    return f"{takes} about {' and '.join(lacks)}; starting anyway"
+
+
+def find_room(root: Path = Path("/")) -> Room:
+    """The least of what the machine has free and what control groups and ulimit allow."""
+    memory = [
+        int(line.split()[1]) * 1024
+        for line in _lines(root / "proc/meminfo")
+        if line.startswith("MemAvailable:")
+    ]
+    allowed = resource.getrlimit(resource.RLIMIT_NPROC)[0]
+    processes = [] if allowed == resource.RLIM_INFINITY or os.getuid() == 0 else [allowed]
+    for group in _control_groups(root):
+        for limit in _numbers(group / "memory.max"):
+            # Not memory.current: the cache of files in it is given up when programs need room.
+            stat = (line.split() for line in _lines(group / "memory.stat"))
+            memory.append(limit - sum(int(size) for name, size in stat if name == "anon"))
+        running = sum(_numbers(group / "pids.current"))
+        processes += [limit - running for limit in _numbers(group / "pids.max")]
+    return Room(min(memory, default=None), min(processes, default=None))
+
+
+def _control_groups(root: Path) -> Iterator[Path]:
+    """The folders of this process's group of version 2, and of those around it."""
+    for line in _lines(root / "proc/self/cgroup"):
+        if line.startswith("0::/"):
+            own = Path(line.removeprefix("0::/"))
+            yield from (root / "sys/fs/cgroup" / each for each in (own, *own.parents))
+
+
+def _numbers(path: Path) -> list[int]:
+    """The number in a file; none if it is not there or says ``max``."""
+    return [int(line) for line in _lines(path) if line.isdigit()]
+
+
+def _lines(path: Path) -> list[str]:
+    try:
+        return path.read_text().splitlines()
+    except OSError:
+        return []

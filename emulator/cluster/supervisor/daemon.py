@@ -1,0 +1,452 @@
+"""The supervisor: starts the processes of a cluster, restarts those that crash, and stops all.
+
+It has one ``RoleState`` for each process, which ``status`` on its control socket shows.  If a
+process cannot start because of bad input, the start of the cluster fails with its error.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import socket
+import time
+from collections import deque
+from typing import TYPE_CHECKING, Any, Final
+
+import msgpack
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.spec.cluster_file import ROLES
+from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining
+from podwire.emulator.cluster.supervisor.laptop import LAPTOP
+from podwire.emulator.cluster.supervisor.lifetime import Lifetime
+from podwire.emulator.cluster.supervisor.membership import changes
+from podwire.emulator.cluster.supervisor.process_faults import (
+    PROCESS_FAULTS,
+    SLOW,
+    begin_fault,
+    describe_fault,
+    describe_slowness,
+    reset_connections,
+)
+from podwire.emulator.cluster.supervisor.role_state import RESTART_FIRST_S, RoleState
+from podwire.emulator.cluster.supervisor.slowness import slow_down
+from podwire.emulator.cluster.supervisor.starting import Start
+from podwire.emulator.cluster.supervisor.status_document import status_document
+from podwire.emulator.cluster.supervisor.watched_process import has_ended, how_ended
+from podwire.emulator.cluster.supervisor.zygote import MAX_MESSAGE_BYTES
+from podwire.emulator.host.sockets.control import Call, ControlServer
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import Awaitable, Callable, Collection
+    from pathlib import Path
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.supervisor.starting import Step
+
+RESTART_MAX_S: Final = 10.0
+# The backoff is reset for a role that ran this long.
+STABLE_AFTER_S: Final = 10.0
+# If a role crashes this often with the same error while the cluster starts, the start fails at once
+# and not only after the timeout: there is a bug, most likely in a new pod network or image.
+MAX_SAME_CRASHES: Final = 5
+STOP_GRACE_S: Final = 3.0
+# Requested forks that are not confirmed; the limit keeps the channel's buffers small.
+MAX_FORKS_IN_FLIGHT: Final = 16
+# How often processes are polled whose parent, the zygote, died; they end within milliseconds.
+ORPHAN_POLL_S: Final = 0.02
+
+
+class Supervisor:
+    """Runs one cluster until ``stop`` is called."""
+
+    def __init__(
+        self,
+        plan: ClusterPlan,
+        channel: socket.socket,
+        log: logging.Logger,
+        on_progress: Callable[[Step], None],
+        lifetime: Lifetime | None = None,
+        credentials: Callable[[], Awaitable[None]] | None = None,
+        *,
+        listener: socket.socket | None = None,
+    ) -> None:
+        """``channel`` is the one of ``start_zygote``.
+
+        ``on_progress`` is called while the cluster starts: when a role becomes ready, and now and
+        then.  ``lifetime`` is only shown in the status; the caller checks it and calls ``stop``.
+        ``credentials`` returns when the files are there that all roles but etcd need.  ``listener``
+        is the API server's, where clients wait for it to come back.
+        """
+        self._listener = listener
+        # The zygote's plan is the first one.
+        self.plan = self._first_plan = plan
+        self._channel = channel
+        self._log = log
+        self._lifetime = lifetime or Lifetime()
+        names = ["etcd"] if plan.embedded_etcd else []
+        names += ["controlplane", *(node.spec.name for node in plan.nodes)]
+        self.roles = {name: RoleState(name) for name in names}
+        self._changed = asyncio.Event()
+        self._stopping = asyncio.Event()
+        self._up = False
+        self._start = Start(
+            plan,
+            self.roles,
+            on_progress,
+            credentials,
+            spawn=self.spawn,
+            until=self._until,
+            wake=self._changed.set,
+        )
+        # Why it ends; the first reason counts, unless the user takes it down meanwhile.
+        self.end: End | None = None
+        self._failure: str | None = None
+        self._crash_loop: str | None = None
+        # What the zygote could not do for any role.
+        self._broken: PodwireError | None = None
+        self._restarts: dict[str, asyncio.TimerHandle] = {}
+        self._to_fork: deque[RoleState] = deque()
+        self._forks_in_flight = 0
+        self._orphaned = False
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def run(
+        self, on_up: Callable[[], None], on_down: Callable[[], None] = lambda: None
+    ) -> None:
+        """Start all roles, call ``on_up``, wait for ``stop``, call ``on_down``, and end all roles.
+
+        Raises UsageError with a role's error if the cluster cannot start, PodwireError if it failed
+        later.
+        """
+        loop = asyncio.get_running_loop()
+        self._channel.setblocking(False)
+        loop.add_reader(self._channel, self._read)
+        server = ControlServer(
+            {
+                "status": self._serve_status,
+                "down": self._serve_down,
+                "stop": self._serve_stop,
+                "restart": self._serve_restart,
+                "fail": self._serve_fail,
+                "heal": self._serve_heal,
+                **Joining(self, self._log).handlers,
+            },
+            self._log,
+        )
+        try:
+            await server.start_unix(str(self.plan.socket("supervisor")))
+            await self._start.run()
+            if not self._stopping.is_set():
+                self._up = True
+                self._lifetime.begin()
+                on_up()
+            await self._stopping.wait()
+            if self._failure is not None:
+                raise PodwireError(f"{self._failure}; the cluster is down")
+        finally:
+            on_down()
+            await self._stop_all()
+            loop.remove_reader(self._channel)
+            self._channel.close()
+            await server.close()
+
+    @property
+    def was_up(self) -> bool:
+        """True since all roles have been ready at once."""
+        return self._up
+
+    def stop(self, end: End = End.SIGNAL) -> None:
+        """Make ``run`` stop the cluster; safe to call from a signal handler."""
+        if self.end is None or end is End.DOWN:
+            self.end = end
+        self._stopping.set()
+        self._changed.set()
+
+    def fail(self, failure: str) -> None:
+        """Stop the cluster and make ``run`` raise a PodwireError."""
+        self._failure = failure
+        self._log.error("%s", failure)
+        self.stop(End.FAILURE)
+
+    async def _until(self, is_met: Callable[[], bool]) -> bool:
+        """Wait for a step of the start; False if the cluster stops.  Raises what makes it fail."""
+        while not (self._stopping.is_set() or is_met()):
+            if self._failure is not None:
+                raise UsageError(self._failure)
+            if self._broken is not None:
+                raise self._broken
+            if self._crash_loop is not None:
+                raise PodwireError(self._crash_loop)
+            self._changed.clear()
+            await self._changed.wait()
+        return not self._stopping.is_set()
+
+    def spawn(self, state: RoleState) -> None:
+        """Have the zygote start a role's process."""
+        self._restarts.pop(state.role, None)
+        state.ready = False
+        self._to_fork.append(state)
+        self._fork_next()
+
+    def cancel_restart(self, role: str) -> None:
+        """Leave a role that has ended as it is."""
+        if (restart := self._restarts.pop(role, None)) is not None:
+            restart.cancel()
+
+    def _fork_next(self) -> None:
+        while self._to_fork and self._forks_in_flight < MAX_FORKS_IN_FLIGHT:
+            state = self._to_fork.popleft()
+            self._forks_in_flight += 1
+            state.started_at = time.monotonic()
+            log = str(self.plan.log(state.role))
+            request: dict[str, Any] = {"spawn": state.role, "log": log}
+            if state.gathers and self._start.is_gathering:
+                request["gathers"] = True
+            if state.node is not None:
+                request["node"] = state.node
+            elif state.role not in ROLES:
+                request["changes"] = changes(self._first_plan, self.plan)
+            self._channel.send(msgpack.packb(request))
+
+    def _read(self) -> None:
+        while True:
+            try:
+                data = self._channel.recv(MAX_MESSAGE_BYTES)
+            except BlockingIOError:
+                return
+            except ConnectionResetError:
+                data = b""  # the zygote died before it read the last message
+            if not data:
+                self._orphaned = True
+                asyncio.get_running_loop().remove_reader(self._channel)
+                self.fail("the parent process of the cluster's components died")
+                return
+            self._handle(msgpack.unpackb(data))
+
+    def _handle(self, message: dict[str, Any]) -> None:
+        match message:
+            case {"spawned": role, "pid": pid}:
+                self._forks_in_flight -= 1
+                if role in self.roles:
+                    self.roles[role].pid = pid
+                else:  # its node has left since the request
+                    os.kill(pid, signal.SIGKILL)
+                self._fork_next()
+            case {"ready": role} | {"failed": role} | {"exited": role} if role not in self.roles:
+                pass
+            case {"ready": role, "pid": pid, "info": info}:
+                state = self.roles[role]
+                state.pid, state.ready, state.info = pid, True, info
+                self._start.got_further(role)
+            case {"failed": role, "error": error}:
+                self.roles[role].error = error
+            case {"exited": role, "status": status}:
+                self._exited(self.roles[role], status)
+            case {"broken": error, "usage": usage}:
+                self._broken = UsageError(error) if usage else PodwireError(error)
+            case _:
+                self._log.warning("unexpected message %r", message)
+        self._changed.set()
+
+    def _exited(self, state: RoleState, status: int) -> None:
+        code = os.waitstatus_to_exitcode(status)
+        how = how_ended(code)
+        state.pid, state.ready = 0, False
+        if self._stopping.is_set() or state.is_leaving:
+            return
+        if state.fault:
+            state.last_exit, state.error = f"{how}: podwire {state.fault}", ""
+            return
+        error, state.error = state.error, ""
+        if not self._up and code == 2 and error:
+            # 2 means bad input (a port in use, an unwritable directory): a restart cannot help.
+            self._failure = f"{state.role}: {error}"
+            return
+        exit_ = f"{how}: {error}" if code > 0 and error else how
+        self._report_death(state.role)
+        state.repeated_exits = state.repeated_exits + 1 if exit_ == state.last_exit else 1
+        state.last_exit = exit_
+        if not self._up and error and state.repeated_exits == MAX_SAME_CRASHES:
+            self._crash_loop = f"{state.role} crashed {MAX_SAME_CRASHES} times with {error}"
+            return
+        wait_s = state.backoff_s
+        if time.monotonic() - state.started_at >= STABLE_AFTER_S:
+            wait_s, state.backoff_s = 0.0, RESTART_FIRST_S
+        self._log.warning(
+            "%s exited (%s), restarting in %.1f s", state.role, state.last_exit, wait_s
+        )
+        state.restarts += 1
+        self._restarts[state.role] = asyncio.get_running_loop().call_later(
+            wait_s, self.spawn, state
+        )
+        state.backoff_s = min(state.backoff_s * 2, RESTART_MAX_S)
+
+    def _report_death(self, name: str) -> None:
+        """Have the other nodes' connections to a node reset, as its kernel died with its programs.
+
+        On a real node the kernel lives on and resets them.
+        """
+        ips = [node.spec.ip for node in self.plan.nodes if node.spec.name == name]
+        if not ips or not self._up:
+            return
+        task = asyncio.create_task(
+            reset_connections(self.node_sockets(), ips[0], time.monotonic()), name=f"{name}.died"
+        )
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    def node_sockets(self) -> list[Path]:
+        """The control sockets of nodes that answer."""
+        names = [node.spec.name for node in self.plan.nodes]
+        return [self.plan.socket(name) for name in names if self.roles[name].ready]
+
+    async def _stop_all(self) -> None:
+        self._stopping.set()
+        self._to_fork.clear()
+        for state in self.roles.values():
+            state.be_fast()
+        for handle in self._restarts.values():
+            handle.cancel()
+        self._restarts.clear()
+        if self.plan.is_disposable:
+            for state in self.roles.values():
+                if state.pid:
+                    with contextlib.suppress(ProcessLookupError):
+                        os.kill(state.pid, signal.SIGKILL)
+        nodes = [node.spec.name for node in self.plan.nodes]
+        for group in ([LAPTOP, *nodes], ["controlplane"], ["etcd"]):
+            await self.end_processes([self.roles[name] for name in group if name in self.roles])
+
+    async def end_processes(self, states: list[RoleState]) -> None:
+        """Send SIGTERM, and SIGKILL after the grace period."""
+        for number, grace_s in ((signal.SIGTERM, STOP_GRACE_S), (signal.SIGKILL, STOP_GRACE_S)):
+            signalled: set[int] = set()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(grace_s):
+                    while any(state.pid for state in states):
+                        # In the loop, since a fork may be confirmed late.
+                        for state in states:
+                            if state.pid and state.pid not in signalled:
+                                signalled.add(state.pid)
+                                with contextlib.suppress(ProcessLookupError):
+                                    # A process that is stopped takes no other signal.
+                                    os.kill(state.pid, signal.SIGKILL if state.fault else number)
+                                    os.kill(state.pid, signal.SIGCONT)
+                        self._changed.clear()
+                        if self._orphaned:
+                            await self._poll_orphans(states)
+                        else:
+                            await self._changed.wait()
+            if not any(state.pid for state in states):
+                return
+
+    async def _poll_orphans(self, states: list[RoleState]) -> None:
+        """Find out which processes have ended; normally the zygote reports it."""
+        for state in states:
+            if state.pid and has_ended(state.pid):
+                state.pid, state.ready = 0, False
+        await asyncio.sleep(ORPHAN_POLL_S)
+
+    async def _serve_status(self, call: Call) -> dict[str, Any]:
+        return self.status()
+
+    async def _serve_down(self, call: Call) -> None:
+        self.stop(End.DOWN)
+
+    async def _serve_stop(self, call: Call) -> None:
+        self.stop(End.STOP)
+
+    async def _serve_restart(self, call: Call) -> int:
+        """Kill one role with SIGKILL, so that it is restarted; returns its pid."""
+        state = self._role(call)
+        if state.fault:
+            raise UsageError(describe_fault(state.role, state.fault))
+        if not state.pid:
+            raise UsageError(f"{state.role} is not running")
+        os.kill(state.pid, signal.SIGKILL)
+        return state.pid
+
+    def _role(self, call: Call) -> RoleState:
+        name = call.param("role", str)
+        if name not in self.roles:
+            raise UsageError(f"unknown component {name!r} (available: {', '.join(self.roles)})")
+        return self.roles[name]
+
+    async def _serve_fail(self, call: Call) -> None:
+        """Let one role fail until it is healed; ``fault`` is a key of PROCESS_FAULTS."""
+        state, fault = self._role(call), call.param("fault", str)
+        if fault not in (*PROCESS_FAULTS, SLOW):
+            raise UsageError(
+                f"unknown fault {fault!r} (available: {', '.join(PROCESS_FAULTS)}, {SLOW})"
+            )
+        if not self._up:
+            raise UsageError(f"cluster {self.plan.spec.name!r} is still starting")
+        if state.fault:
+            raise UsageError(describe_fault(state.role, state.fault))
+        if state.pause_s:
+            raise UsageError(describe_slowness(state.role, state.pause_s))
+        if fault == SLOW:
+            state.pause_s = call.param("delay_s", float)
+            slowing = slow_down(lambda: state.pid, state.pause_s)
+            state.slowing = asyncio.create_task(slowing, name=f"{state.role}.slow")
+            self._log.info("%s is slow", state.role)
+            return
+        state.fault = fault
+        self.cancel_restart(state.role)
+        self._log.info("%s %s", state.role, PROCESS_FAULTS[fault].text)
+        if state.pid:
+            await begin_fault(fault, state.pid, self.plan.socket(state.role))
+        if self._listener is not None and (state.role, fault) == ("controlplane", "crash"):
+            with contextlib.suppress(OSError):
+                self._listener.shutdown(socket.SHUT_RDWR)
+
+    async def _serve_heal(self, call: Call) -> None:
+        """End the fault of one role, as others of ``healing`` too; returns when it is ready again.
+
+        While a server that it needs is at fault, it cannot be: then it has only been started.
+        """
+        state = self._role(call)
+        needed = {*SERVERS} - {state.role, *call.param("healing", list, [])}
+        state.be_fast()
+        if not state.fault:
+            return
+        self._log.info("%s is healed", state.role)
+        if PROCESS_FAULTS[state.fault].keeps_state and state.pid:
+            os.kill(state.pid, signal.SIGCONT)
+            state.fault = ""
+        else:
+            await self.end_processes([state])
+            if state.fault:  # nobody else has healed it meanwhile
+                state.fault, state.backoff_s = "", RESTART_FIRST_S
+                self.spawn(state)
+        while not (state.ready or state.fault or self._stopping.is_set()):
+            if self._lacks_server(needed):
+                return
+            self._changed.clear()
+            await self._changed.wait()
+
+    def _lacks_server(self, needed: Collection[str]) -> bool:
+        """Whether one of these is at fault, so that no node can become ready."""
+        return any(name in self.roles and self.roles[name].fault for name in needed)
+
+    async def until_started(self, state: RoleState, needed: Collection[str] = ()) -> None:
+        """Wait for a role that was added; raises PodwireError if it only crashes.
+
+        It cannot be ready while one of the ``needed`` servers is at fault.
+        """
+        while not (state.ready or self._stopping.is_set() or self._lacks_server(needed)):
+            if state.repeated_exits >= MAX_SAME_CRASHES:
+                raise PodwireError(
+                    f"{state.role} does not start: {state.last_exit} (podwire logs {state.role})"
+                )
+            self._changed.clear()
+            await self._changed.wait()
+
+    def status(self) -> dict[str, Any]:
+        """The document that ``podwire status -o json`` prints."""
+        return status_document(self.plan, self.roles, self._lifetime, is_up=self._up)

@@ -1,0 +1,131 @@
+"""Nodes that join and leave a running cluster, and its laptop: what the supervisor serves of it."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
+from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, laptop_fields
+from podwire.emulator.cluster.supervisor.membership import (
+    add_node,
+    delete_files,
+    plan_with_node,
+    release_node,
+    remove_node,
+)
+from podwire.emulator.cluster.supervisor.process_faults import forget_node, give_back
+from podwire.emulator.cluster.supervisor.role_state import RoleState
+
+if TYPE_CHECKING:
+    import logging
+
+    from podwire.emulator.cluster.supervisor.daemon import Supervisor
+    from podwire.emulator.host.sockets.control import Call, Handler
+
+# What a node needs to become ready.
+SERVERS: Final = ("etcd", "controlplane")
+
+
+class Joining:
+    """Changes which machines one supervisor has."""
+
+    def __init__(self, supervisor: Supervisor, log: logging.Logger) -> None:
+        self._supervisor = supervisor
+        self._log = log
+        # Held while a node leaves, or the last two could leave together.
+        self._removing = asyncio.Lock()
+        self._leaving: set[asyncio.Task[str | None]] = set()
+        # The certificate was issued for the nodes that the cluster started with.
+        self._certified = frozenset(kubelet_hosts(supervisor.plan))
+        self.handlers: dict[str, Handler] = {
+            "add_node": self._add_node,
+            "remove_node": self._remove_node,
+            "laptop": self._start_laptop,
+        }
+
+    def _check_up(self) -> None:
+        if not self._supervisor.was_up:
+            raise UsageError(f"cluster {self._supervisor.plan.spec.name!r} is still starting")
+
+    async def _add_node(self, call: Call) -> str:
+        """Start one more node; returns its name when it is ready.  Empty parameters are chosen.
+
+        While a server that it needs is at fault, it is only started.  ``following`` names the nodes
+        that the caller will add next: if one of them would be rejected, this one is not added.
+        """
+        self._check_up()
+        supervisor = self._supervisor
+        wanted, ip = call.param("node", str), call.param("ip", str)
+        following = [(str(name), "") for name in call.param("following", list, [])]
+        self._check_additions([(wanted, ip), *following])
+        plan = add_node(supervisor.plan, wanted, ip)
+        name = plan.nodes[-1].spec.name
+        supervisor.plan = plan
+        state = supervisor.roles[name] = RoleState(name)
+        self._log.info("%s joins", name)
+        supervisor.spawn(state)
+        await supervisor.until_started(state, SERVERS)
+        return name
+
+    def _check_additions(self, additions: list[tuple[str, str]]) -> None:
+        """Raise UsageError unless nodes with these names and addresses can all be added."""
+        plan = self._supervisor.plan
+        for name, ip in additions:
+            if name == LAPTOP in self._supervisor.roles:
+                raise UsageError(f"this cluster already has a {LAPTOP}; choose another name")
+            if free_hosts(plan, 1)[0] not in self._certified:
+                raise UsageError(
+                    f"a running cluster can grow by at most {MAX_ADDED} nodes, because the "
+                    "kubelets' certificate lists their addresses; 'podwire stop' and "
+                    "'podwire start' renew it"
+                )
+            plan = plan_with_node(plan, name, ip)
+
+    async def _start_laptop(self, call: Call) -> str:
+        """Start the laptop if it does not run yet; returns its control socket."""
+        self._check_up()
+        supervisor = self._supervisor
+        if LAPTOP not in supervisor.roles:
+            fields = laptop_fields(supervisor.plan)
+            supervisor.plan.node_root(LAPTOP).mkdir(parents=True, exist_ok=True)
+            state = supervisor.roles[LAPTOP] = RoleState(LAPTOP, node=fields)
+            supervisor.spawn(state)
+        await supervisor.until_started(supervisor.roles[LAPTOP])
+        await introduce_nodes(supervisor.plan)
+        return str(supervisor.plan.socket(LAPTOP))
+
+    async def _remove_node(self, call: Call) -> str | None:
+        """Stop and remove a node, even if the caller does not wait; return a warning or None."""
+        name = call.param("node", str)
+        volumes = [str(path) for path in call.param("volumes", list, [])]
+        leaving = asyncio.create_task(self._leave(name, volumes), name=f"{name}.leaves")
+        self._leaving.add(leaving)
+        leaving.add_done_callback(self._leaving.discard)
+        await asyncio.wait((leaving,))
+        return leaving.result()
+
+    async def _leave(self, name: str, volumes: list[str]) -> str | None:
+        supervisor = self._supervisor
+        async with self._removing:
+            nodes = {node.spec.name: node for node in supervisor.plan.nodes}
+            if name not in nodes:
+                raise UsageError(f"unknown node {name!r} (available: {', '.join(nodes)})")
+            remove_node(supervisor.plan, name)  # it refuses the last one
+            state = supervisor.roles[name]
+            state.is_leaving = True
+            state.be_fast()
+            supervisor.cancel_restart(name)
+            self._log.info("%s leaves", name)
+            if state.pid and not state.fault:
+                await give_back(supervisor.plan.socket(name))
+            await supervisor.end_processes([state])
+            # While the plan still has the node, no new one can take its address and its subnet.
+            if warning := await release_node(supervisor.plan, nodes[name]):
+                self._log.warning("%s", warning)
+            supervisor.plan = remove_node(supervisor.plan, name)  # others may have joined meanwhile
+            del supervisor.roles[name]
+            await forget_node(supervisor.node_sockets(), nodes[name])
+            await asyncio.to_thread(delete_files, supervisor.plan.node_root(name), volumes)
+            return warning

@@ -1,0 +1,332 @@
+"""Starts a cluster: prepares its directory, forks its processes and runs the supervisor."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import datetime
+import functools
+import os
+import signal
+import sys
+import threading
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.base.cpython.generated_code import generated_code
+from podwire.emulator.base.cpython.signals import remember_signals
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.open_files import AcceptFailures, raise_limit
+from podwire.emulator.cluster.components.role_table import RoleTable
+from podwire.emulator.cluster.spec.plan import kubelet_hosts, make_plan
+from podwire.emulator.cluster.spec.request import Record
+from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
+from podwire.emulator.cluster.state.credentials import ADMIN, Credentials, api_server_names
+from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.state.stored import (
+    how_to_go_on,
+    read_record,
+    save_to_disk,
+    write_record,
+)
+from podwire.emulator.cluster.supervisor.daemon import Supervisor
+from podwire.emulator.cluster.supervisor.helper import Helper
+from podwire.emulator.cluster.supervisor.process import set_up_log
+from podwire.emulator.cluster.supervisor.zygote import start_zygote
+from podwire.emulator.host.sockets.guard import FOR_ALL
+from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    import socket
+    from collections.abc import Awaitable, Callable, Iterator
+    from pathlib import Path
+
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.request import Request
+    from podwire.emulator.cluster.state.credentials import Basis
+    from podwire.emulator.cluster.state.directory import ClusterDirectory
+    from podwire.emulator.cluster.state.resuming import Keeping
+    from podwire.emulator.cluster.supervisor.lifetime import Lifetime
+    from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.etcd.core.access import EtcdAccess
+
+# An external etcd answers in milliseconds, or within a second from the other side of the world.
+ETCD_TIMEOUT_S: Final = 4.0
+# The module that makes certificates.
+AUTHORITY: Final = "podwire.emulator.cluster.state.authority"
+
+
+class Ended(NamedTuple):
+    """How a cluster ended: why, if nobody asked for it, and whether it can be continued."""
+
+    reason: str | None
+    is_kept: bool
+
+
+def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) -> ClusterPlan:
+    """Choose addresses.
+
+    The caller has locked ``directory`` and made or reopened it.  ``request`` is kept there.  Raises
+    UsageError.
+    """
+    with _report_unwritable(directory.path):
+        last = read_record(directory.path)
+        block = directory.claim_block(None if last is None else last.block)
+        write_record(directory.path, Record(request, block))
+        return make_plan(spec, directory.path, block, directory.sockets)
+
+
+@contextlib.contextmanager
+def _report_unwritable(directory: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise UsageError(f"{directory}: cannot be written ({error.strerror})") from None
+
+
+@contextlib.contextmanager
+def in_a_child(work: Callable[[], object]) -> Iterator[None]:
+    """Run ``work`` in a forked process, and the ``with`` block at the same time in this one.
+
+    Kept for programs that were written against the first release; see ``Helper``.
+    """
+    helper = Helper(work)
+    try:
+        yield
+    finally:
+        helper.finish()
+
+
+_basis: Basis | None = None
+
+
+def share_basis(basis: Basis) -> None:
+    """Let the clusters that live as long as this process have the same authorities."""
+    global _basis
+    _basis = basis
+
+
+def _basis_for(plan: ClusterPlan) -> Basis | None:
+    is_shared = _basis is not None and plan.is_disposable and plan.directory.parent == _basis.home
+    return _basis if is_shared else None
+
+
+def write_credentials(plan: ClusterPlan, now: datetime.datetime | None = None) -> Credentials:
+    """Create or renew the cluster's credentials as needed, and write the user's kubeconfig.
+
+    ``now`` decides which certificates are renewed; it has a time zone (default: the current time).
+    Raises UsageError if the directory cannot be written.
+    """
+    spec = plan.spec
+    emulated = (format_ip(spec.service_cidr.host(1)), format_ip(spec.control_plane_ip))
+    # A port of the node that has the API server's address may lead there from other machines.
+    published = {port.host for node in spec.nodes for port in node.published} - {"127.0.0.1"}
+    with _report_unwritable(plan.directory):
+        last = Credentials(plan.pki, {}).kubeconfig(ADMIN)
+        previous = last.read_bytes() if last.exists() else b""
+        credentials = Credentials.make(
+            plan.pki,
+            cluster=spec.name,
+            server=plan.server,
+            api_names=api_server_names(addresses=(plan.api_host, *emulated, *sorted(published))),
+            kubelet_hosts=kubelet_hosts(plan),
+            now=now or datetime.datetime.now(datetime.UTC),
+            basis=_basis_for(plan),
+        )
+        update_kubeconfig(plan.kubeconfig, credentials.kubeconfig(ADMIN).read_bytes(), previous)
+    return credentials
+
+
+def _import_and_write_credentials(plan: ClusterPlan) -> None:
+    """Do it in a process that has not imported the library for certificates."""
+    generated = generated_code()
+    with generated.in_use():
+        write_credentials(plan)
+    generated.save()
+
+
+def supervise(
+    plan: ClusterPlan,
+    directory: ClusterDirectory,
+    *,
+    on_progress: Callable[[Step], None],
+    on_up: Callable[[dict[str, Any]], None],
+    lifetime: Lifetime,
+    on_down: Callable[[], None] = lambda: None,
+    keeping: Keeping,
+    private_descriptors: tuple[int, ...] = (),
+    abort_descriptor: int | None = None,
+) -> Ended:
+    """Run the cluster until a signal, ``podwire down`` or ``stop``, or the end of its ``lifetime``.
+
+    All its processes are gone when this returns or raises, and its files, too, unless ``keeping``
+    says otherwise.  The logs of a cluster that failed stay in any case; the PodwireError has their
+    path.  ``private_descriptors`` are closed in the forked processes.
+    ``abort_descriptor`` becomes readable when the process that waits for the cluster to come up has
+    given up: the cluster is then stopped, unless it is already up.  ``on_up`` gets the cluster's
+    status; ``on_down`` is called before the first role is stopped.
+    """
+    close = (*private_descriptors, *directory.descriptors())
+    channel: socket.socket | None = None
+    zygote: int | None = None
+    credentials: Helper | None = None
+    listener: socket.socket | None = None
+    is_kept = keeping.keeps(End.FAILURE, was_up=False)
+
+    def ended(end: End, was_up: bool) -> None:
+        nonlocal is_kept
+        is_kept = keeping.keeps(end, was_up=was_up) and directory.has_files()
+
+    def going_down() -> None:
+        # Whoever is suspended would neither end nor report the end of others.
+        if zygote is not None:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(zygote, signal.SIGCONT)
+        on_down()
+
+    try:
+        if not plan.embedded_etcd:
+            asyncio.run(_check_etcd(plan.etcd_endpoints, plan.spec.etcd_access))
+        # The API server's: while that starts again, its clients wait instead of being refused.
+        with contextlib.suppress(OSError):  # the API server tries again and reports the error
+            listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
+        remember_signals()
+        roles = RoleTable(plan, listener)
+        inherited = directory.lock_for_processes()
+        try:
+            channel, zygote = start_zygote(roles.run_child, close, roles.preparations())
+        finally:
+            os.close(inherited)
+        if AUTHORITY not in sys.modules:
+            # In a process of its own, since the supervisor needs no certificate library later.
+            credentials = Helper(functools.partial(_import_and_write_credentials, plan))
+
+        async def until_credentials() -> None:
+            """Called while etcd starts."""
+            if credentials is None:
+                write_credentials(plan)
+            else:
+                await credentials.done()
+
+        supervising = _supervise(
+            plan,
+            directory,
+            channel,
+            until_credentials,
+            on_progress,
+            on_up,
+            going_down,
+            lifetime,
+            abort_descriptor,
+            ended,
+            listener,
+        )
+        return Ended(asyncio.run(supervising), is_kept)
+    except UsageError:
+        raise
+    except PodwireError as error:
+        if is_kept:
+            raise PodwireError(
+                f"{error}: {how_to_go_on(plan.directory)}; its logs are in "
+                f"{plan.log('supervisor').parent}"
+            ) from None
+        logs = directory.keep_logs(str(error))
+        raise PodwireError(f"{error}; its logs are in {logs}" if logs else str(error)) from None
+    finally:
+        if credentials is not None:
+            with contextlib.suppress(PodwireError):
+                credentials.finish()
+        for ours in (channel, listener):
+            if ours is not None:
+                ours.close()
+        if zygote is not None:
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(zygote, 0)
+        if is_kept:
+            directory.leave()
+        else:
+            directory.remove()
+
+
+async def _supervise(
+    plan: ClusterPlan,
+    directory: ClusterDirectory,
+    channel: socket.socket,
+    credentials: Callable[[], Awaitable[None]],
+    on_progress: Callable[[Step], None],
+    on_up: Callable[[dict[str, Any]], None],
+    on_down: Callable[[], None],
+    lifetime: Lifetime,
+    abort_descriptor: int | None,
+    on_end: Callable[[End, bool], None],
+    listener: socket.socket | None,
+) -> str | None:
+    log = set_up_log("supervisor", plan.log("supervisor"))
+    supervisor = Supervisor(
+        plan,
+        channel,
+        log,
+        on_progress,
+        lifetime,
+        credentials,
+        listener=listener,
+    )
+    loop = asyncio.get_running_loop()
+    raise_limit()
+    loop.set_exception_handler(AcceptFailures(log))
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, supervisor.stop, End.SIGNAL)
+    if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # as nohup sets it
+        loop.add_signal_handler(signal.SIGHUP, supervisor.stop, End.HANGUP)
+
+    def up() -> None:
+        if abort_descriptor is not None:
+            loop.remove_reader(abort_descriptor)
+        on_up(supervisor.status())
+        if plan.is_disposable:
+            return
+        # In a thread, since a busy disk can take seconds.
+        with contextlib.suppress(RuntimeError):  # there are too many processes
+            threading.Thread(target=save_to_disk, args=(directory.path,), daemon=True).start()
+
+    end_reason: str | None = None
+
+    def check() -> None:
+        nonlocal end_reason
+        end_reason = lifetime.end_reason()
+        if not directory.exists():
+            supervisor.fail(f"{directory.path} was removed while the cluster was running")
+        elif end_reason is not None:
+            log.info("%s", end_reason)
+            supervisor.stop(End.LIFETIME)
+        else:
+            loop.call_later(lifetime.next_check_s(), check)
+
+    check()
+    if abort_descriptor is not None:
+        loop.add_reader(abort_descriptor, supervisor.stop, End.GIVEN_UP)
+    try:
+        await supervisor.run(up, on_down)
+    finally:
+        on_end(supervisor.end or End.FAILURE, supervisor.was_up)
+    return end_reason
+
+
+async def _check_etcd(endpoints: tuple[str, ...], access: EtcdAccess) -> None:
+    """Raise UsageError unless the external etcd answers and accepts our credentials."""
+    from podwire.etcd.client import EtcdClient, EtcdError
+
+    problem = f"no response within {ETCD_TIMEOUT_S:.0f} s"
+    try:
+        async with (
+            asyncio.timeout(ETCD_TIMEOUT_S),
+            EtcdClient(endpoints, access=access, timeout_s=ETCD_TIMEOUT_S / 2) as client,
+        ):
+            await client.get(b"/registry/")
+            return
+    except EtcdError as error:
+        problem = error.message
+    except TimeoutError:
+        pass
+    raise UsageError(f"etcd at {','.join(endpoints)} cannot be used: {problem}")

@@ -1,0 +1,130 @@
+"""Nodes that join and leave a running cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import with_node
+from podwire.emulator.cluster.spec.node_fields import node_entry
+from podwire.emulator.cluster.spec.plan import plan_added_node
+from podwire.emulator.cluster.spec.request import Record
+from podwire.emulator.cluster.state.contents import reject_mounts
+from podwire.emulator.cluster.state.stored import PROVISIONED_VOLUMES, read_record, write_record
+from podwire.emulator.host.linux.user_namespace import remove_all
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+    from pathlib import Path
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+
+# How long the removal of a node waits for etcd.
+RELEASE_TIMEOUT_S: Final = 30.0
+
+
+def plan_with_node(plan: ClusterPlan, name: str, ip: str) -> ClusterPlan:
+    """The plan with one more node, the last one; raises UsageError.  Nothing is stored."""
+    spec = with_node(plan.spec, name, ip)
+    node = plan_added_node(plan, spec.nodes[-1])
+    return replace(plan, spec=spec, nodes=(*plan.nodes, node))
+
+
+def add_node(plan: ClusterPlan, name: str, ip: str) -> ClusterPlan:
+    """Like ``plan_with_node``, but create the node's directory and store the plan."""
+    changed = plan_with_node(plan, name, ip)
+    (plan.directory / "nodes" / changed.nodes[-1].spec.name).mkdir(parents=True, exist_ok=True)
+    _store(changed)
+    return changed
+
+
+def remove_node(plan: ClusterPlan, name: str) -> ClusterPlan:
+    """The plan without a node; raises UsageError for the last one."""
+    if len(plan.nodes) == 1:
+        raise UsageError(f"{name} is the only node")
+    nodes = tuple(node for node in plan.nodes if node.spec.name != name)
+    spec = replace(plan.spec, nodes=tuple(node.spec for node in nodes))
+    changed = replace(plan, spec=spec, nodes=nodes)
+    _store(changed)
+    return changed
+
+
+async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
+    """Release a stopped node's part of the pod network; return a warning if that fails."""
+    from podwire.etcd.client import EtcdClient, EtcdError
+
+    try:
+        async with (
+            asyncio.timeout(RELEASE_TIMEOUT_S),
+            EtcdClient(plan.etcd_endpoints, access=plan.spec.etcd_access) as etcd,
+        ):
+            await plan.spec.network.release_node(etcd, node.spec.ip)
+    except (EtcdError, OSError, UsageError) as error:
+        cause, prefix = str(error) or "timeout", plan.spec.network.etcd_prefix
+        return (
+            f"cannot release the pod subnet of {node.spec.name} in etcd ({cause}); other nodes "
+            f"keep their routes to it until its key under {prefix} expires or is deleted"
+        )
+    return None
+
+
+def delete_files(root: Path, volumes: Iterable[str]) -> None:
+    """Delete the files of a node whose process has ended, except those of persistent volumes.
+
+    ``volumes`` are their absolute paths on the node; provisioned volumes always stay.  A node of
+    the same name that is added later finds them.
+    """
+    root = root.parent.resolve() / root.name
+    kept = {root / path.lstrip("/") for path in (*volumes, PROVISIONED_VOLUMES)}
+    kept |= {path.resolve() for path in kept}
+    with contextlib.suppress(OSError, UsageError):
+        reject_mounts(root)
+        _delete_except(root, {path for path in kept if os.path.lexists(path)})
+
+
+def _delete_except(path: Path, kept: set[Path]) -> None:
+    if not any(each.is_relative_to(path) for each in kept):
+        remove_all(os.fspath(path))
+    elif path not in kept and not path.is_symlink():
+        for child in path.iterdir():
+            _delete_except(child, kept)
+
+
+def _store(plan: ClusterPlan) -> None:
+    """Keep the nodes, so that the cluster goes on with them."""
+    record = read_record(plan.directory)
+    if record is None:
+        return
+    entries = tuple(map(node_entry, plan.spec.nodes))
+    changed = Record(record.request._replace(changed_nodes=entries), record.block)
+    write_record(plan.directory, changed)
+
+
+def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
+    """What the zygote, which knows the plan of ``before``, must be told of nodes; None: nothing."""
+    if plan.nodes == before.nodes:
+        return None
+    known, now = ({_key(node) for node in each.nodes} for each in (before, plan))
+    return {
+        "left": [node.spec.name for node in before.nodes if _key(node) not in now],
+        "joined": [_fields(node) for node in plan.nodes if _key(node) not in known],
+    }
+
+
+def _key(node: NodePlan) -> tuple[str, int, str]:
+    return node.spec.name, node.spec.ip, node.host
+
+
+def _fields(node: NodePlan) -> dict[str, Any]:
+    spec = node.spec
+    return {
+        "name": spec.name,
+        "ip": spec.ip,
+        "length": spec.network.length,
+        "gateway": spec.gateway,
+        "host": node.host,
+    }

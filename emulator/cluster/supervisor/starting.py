@@ -1,0 +1,198 @@
+"""A cluster's start: which roles begin when, how far it is, and when it has failed.
+
+Many nodes start in turns, if their network allows it: each becomes ready without knowing of the
+others, and in the end all read them at once (``agents/node/gathering.py``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.spec.cluster_file import ROLES
+from podwire.emulator.host.sockets.control import ControlClient
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.supervisor.role_state import RoleState
+
+# A start fails if it gets no further for so long.
+START_TIMEOUT_S: Final = 120.0
+# How often a start that lasts is reported again, and how long a node gets to say what it lacks.
+REPORT_S: Final = 2.0
+ANSWER_S: Final = 1.0
+# Roles that an error names.
+MAX_NAMED: Final = 5
+# Nodes that start at a time.  More would only wait longer for the processors, and choose the same
+# subnets more often.
+AT_ONCE: Final = 16
+# Nodes that read the others at a time: the more of them connect together, the fewer times each of
+# their neighbours wakes.  etcd holds an answer for each.
+TOLD_AT_ONCE: Final = 64
+
+
+class Step(NamedTuple):
+    """So many nodes of all are ready; ``waiting`` says for people what is not."""
+
+    ready: int
+    nodes: int
+    waiting: str
+
+
+class Start:
+    """The start of one cluster, which its supervisor runs."""
+
+    def __init__(
+        self,
+        plan: ClusterPlan,
+        roles: Mapping[str, RoleState],
+        on_step: Callable[[Step], None],
+        credentials: Callable[[], Awaitable[None]] | None,
+        *,
+        spawn: Callable[[RoleState], None],
+        until: Callable[[Callable[[], bool]], Awaitable[bool]],
+        wake: Callable[[], None],
+    ) -> None:
+        """``until`` waits for a condition, and looks at it when a role changes or at ``wake``.
+
+        It returns False if the cluster stops meanwhile.
+        """
+        self._plan = plan
+        self._roles = roles
+        self._on_step = on_step
+        self._credentials = credentials
+        self._spawn, self._until, self._wake = spawn, until, wake
+        self._limit: asyncio.Timeout | None = None
+        self._steps: set[str] = set()
+        waits_for_others = any(node.spec.joins_last for node in plan.nodes)
+        # Nodes that are forked now have to be told when all are there.
+        self.is_gathering = (
+            len(plan.nodes) > AT_ONCE and plan.spec.network.can_gather and not waits_for_others
+        )
+
+    async def run(self) -> None:
+        """Return when all roles are ready, or the cluster stops; PodwireError if it stalls."""
+        reporting = asyncio.create_task(self._keep_reporting(), name="start.progress")
+        try:
+            async with asyncio.timeout(START_TIMEOUT_S) as self._limit:
+                await self._start_all()
+        except TimeoutError:
+            raise PodwireError(self._stalled()) from None
+        finally:
+            self._limit = None
+            reporting.cancel()
+
+    def got_further(self, step: str) -> None:
+        """Prolong the start, unless it is for a role that only crashes and is ready again."""
+        if self._limit is None or self._limit.expired():
+            return
+        if step not in self._steps:
+            self._steps.add(step)
+            self._limit.reschedule(asyncio.get_running_loop().time() + START_TIMEOUT_S)
+        self._report()
+
+    async def _start_all(self) -> None:
+        # etcd first: all others need it at once, and it is ready in milliseconds.
+        etcd = [state for name, state in self._roles.items() if name == "etcd"]
+        for state in etcd:
+            self._spawn(state)
+        if self._credentials is not None:
+            await self._credentials()
+        if not await self._until_ready(etcd):
+            return
+        begun: list[RoleState] = []
+        for state in [state for name, state in self._roles.items() if name != "etcd"]:
+            if self.is_gathering and not await self._until_ready(begun, but=AT_ONCE):
+                return
+            state.gathers = self.is_gathering and state.role not in ROLES
+            self._spawn(state)
+            begun.append(state)
+        if await self._until_ready(begun) and self.is_gathering:
+            self.is_gathering = False
+            await self._introduce()
+            await self._until_ready(begun)
+
+    async def _until_ready(self, states: Sequence[RoleState], but: int = 0) -> bool:
+        return await self._until(lambda: sum(not state.ready for state in states) <= but)
+
+    async def _introduce(self) -> None:
+        """Tell each node that all are there; returns when they have their routes."""
+        # Nodes can connect only when both ends have been told.
+        connecting = await self._ask_all(self._alone(), "all_are_there")
+        await self._ask_all(connecting, "until_connected")
+
+    async def _ask_all(self, names: Sequence[str], method: str) -> list[str]:
+        """Call some at a time; returns those that have answered that they are not done."""
+        waiting, unanswered, not_done = iter(names), set(names), list[str]()
+
+        async def ask() -> None:
+            for name in waiting:
+                answer = None
+                # One that has crashed reads the others when it starts again.
+                with contextlib.suppress(PodwireError, OSError):
+                    async with self._control(name) as node:
+                        answer = await node.call(method)
+                if answer:
+                    not_done.append(name)
+                elif name in self._roles:
+                    self._roles[name].gathers = False
+                unanswered.remove(name)
+                self.got_further(f"{method} of {name}")
+                self._wake()
+
+        tasks = [asyncio.create_task(ask(), name="start.introduce") for _ in range(TOLD_AT_ONCE)]
+        try:
+            return not_done if await self._until(lambda: not unanswered) else []
+        finally:
+            for task in tasks:
+                task.cancel()
+
+    def _control(self, role: str) -> ControlClient:
+        return ControlClient(str(self._plan.socket(role)))
+
+    def _late(self) -> list[str]:
+        """The roles that are not ready, servers first."""
+        return [name for name, state in self._roles.items() if not state.ready]
+
+    def _alone(self) -> list[str]:
+        return [name for name, state in self._roles.items() if state.gathers]
+
+    def _report(self, lacks: Sequence[str] = ()) -> None:
+        """``lacks`` are the daemons that the first late role waits for."""
+        late, nodes = self._late(), len(self._plan.nodes)
+        ready = nodes - sum(name not in ROLES for name in late)
+        if lacks:
+            late[0] += f" ({', '.join(lacks)})"
+        if not late and (alone := self._alone()):
+            late = [f"the routes of {len(alone)} nodes"]
+        self._on_step(Step(ready, nodes, _named(late, 1)))
+
+    async def _keep_reporting(self) -> None:
+        while True:
+            await asyncio.sleep(REPORT_S)
+            first = self._late()[:1]
+            lacks: Sequence[str] = ()
+            for name in first:
+                # Servers have no control socket, and a node that has just begun has none yet.
+                with contextlib.suppress(PodwireError, OSError):
+                    async with asyncio.timeout(ANSWER_S), self._control(name) as node:
+                        lacks = (await node.call("status"))["waiting_for"]
+            self._report(lacks if first == self._late()[:1] else ())
+
+    def _stalled(self) -> str:
+        """The roles that are not ready, and the last line in the log of the first of them."""
+        late = self._late() or self._alone()
+        lines = ""
+        with contextlib.suppress(OSError):
+            lines = self._plan.log(late[0]).read_text(errors="replace").strip()
+        last = f"; last log line of {late[0]}: {lines.splitlines()[-1]}" if lines else ""
+        return f"not ready within {START_TIMEOUT_S:.0f} s: {_named(late, MAX_NAMED)}{last}"
+
+
+def _named(names: Sequence[str], most: int) -> str:
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(names[:most]) + more

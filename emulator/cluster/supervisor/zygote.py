@@ -1,0 +1,318 @@
+"""The zygote: a process that imports all code and forks the roles of a cluster on request.
+
+So a role starts in about two milliseconds and shares nearly all memory with the others.  The zygote
+must not have threads, event loops or open connections, so it is a simple blocking loop.  It and the
+supervisor exchange msgpack messages over a pair of SOCK_SEQPACKET sockets:
+
+    supervisor → zygote   {"spawn": role, "log": path}     and "node" for one that was added,
+                                                           "changes" if nodes have joined or left,
+                                                           "gathers" for one of a crowd
+    zygote → supervisor   {"spawned": role, "pid"}         {"exited": role, "pid", "status"}
+                          {"broken": error, "usage"}       if no cluster can start
+    child → supervisor    {"ready": role, "pid", "info"}   {"failed": role, "pid", "error"}
+
+A fast child's "ready" may overtake the zygote's "spawned"; its "exited" never overtakes either.
+
+Imports take longer than all else in a start.  So they are split into ``preparations``: while etcd
+and the control plane already run, the zygote imports what the next roles need.
+
+No process outlives the cluster: the zygote ends its children when the supervisor closes its socket,
+and each child ends when its "lifeline" closes, a pipe that only the zygote holds open.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import select
+import signal
+import socket
+import sys
+import time
+import traceback
+from typing import TYPE_CHECKING, Any, Final, NoReturn
+
+import msgpack
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    # Role, or NODES → what to do once before the first fork of it, if anything, in this order.
+    Preparations = Mapping[str, Callable[[], object] | None]
+
+# A message holds a role name and a path or an error line; longer error texts are cut.  The longest
+# ones name a thousand nodes that have joined, with their addresses.
+MAX_MESSAGE_BYTES: Final = 128 * 1024
+MAX_ERROR_CHARS: Final = 4000
+# The wait status reported for a role that could not be forked: exit status 1, since others may end.
+FORK_FAILED: Final = 1 << 8
+# The exit status of a role that only the user can help.
+CANNOT_START: Final = 2
+# Stands for all roles that are not named in ``Preparations``.
+NODES: Final = ""
+# How long children get between SIGTERM and SIGKILL when the supervisor has gone away.
+ORPHAN_GRACE_S: Final = 3.0
+
+
+class Child:
+    """A forked role's name, lifeline, log file and connection to the supervisor."""
+
+    __slots__ = ("_channel", "changes", "gathers", "lifeline", "log", "node", "role")
+
+    def __init__(
+        self,
+        role: str,
+        channel: socket.socket,
+        lifeline: int,
+        log: str,
+        node: Mapping[str, Any] | None = None,
+        changes: Mapping[str, Any] | None = None,
+        *,
+        gathers: bool = False,
+    ) -> None:
+        """``lifeline`` is a file descriptor that becomes readable when the parent is gone.
+
+        ``node`` describes a machine that was added after the zygote's start, ``changes`` the nodes
+        that have joined and left since then (``membership.changes``).  For ``gathers`` see
+        ``starting.py``.
+        """
+        self.gathers = gathers
+        self.node = node
+        self.changes = changes
+        self.role = role
+        self._channel = channel
+        self.lifeline = lifeline
+        self.log = log
+
+    def ready(self, info: str) -> None:
+        self._send({"ready": self.role, "pid": os.getpid(), "info": info})
+
+    def failed(self, error: str) -> None:
+        self._send({"failed": self.role, "pid": os.getpid(), "error": error[:MAX_ERROR_CHARS]})
+
+    def _send(self, message: Mapping[str, Any]) -> None:
+        # If the supervisor has ended, the lifeline ends this process, too.
+        with contextlib.suppress(OSError):
+            self._channel.send(msgpack.packb(message))
+
+
+def fork() -> int:
+    """Fork this process as os.fork does; raises PodwireError if that is not possible."""
+    try:
+        return os.fork()
+    except OSError as error:
+        raise PodwireError(_cannot_fork(error)) from None
+
+
+def start_zygote(
+    run_child: Callable[[Child], int],
+    close: Iterable[int] = (),
+    preparations: Preparations | None = None,
+) -> tuple[socket.socket, int]:
+    """Fork the zygote; returns the supervisor's end of the channel and the zygote's pid.
+
+    ``run_child`` runs in each forked role and returns its exit status; ``close`` are descriptors
+    that only the supervisor may hold open, such as the directory's lock.  Each of the
+    ``preparations`` begins when the role before it was forked, without waiting for its request.
+    """
+    ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    pid = fork()
+    if pid:
+        theirs.close()
+        return ours, pid
+    ours.close()
+    for descriptor in close:
+        os.close(descriptor)
+    os.setpgrp()  # Ctrl-C in the terminal is for the supervisor alone
+    status = 1
+    try:
+        status = _Zygote(theirs, run_child, preparations or {}).serve()
+    finally:
+        os._exit(status)
+
+
+def hide_objects() -> None:
+    """Exclude existing objects from garbage collection, which would write to shared pages.
+
+    They are not collected before: imports leave half a megabyte of garbage, which costs nothing
+    while nobody touches it, and to find it would take 50 ms.
+    """
+    gc.freeze()
+    # Empty the cache of attribute lookups: replacing an entry in a child writes to a shared page.
+    sys._clear_type_cache()
+
+
+class _Zygote:
+    def __init__(
+        self,
+        channel: socket.socket,
+        run_child: Callable[[Child], int],
+        preparations: Preparations,
+    ) -> None:
+        self._preparations = dict(preparations)
+        self._steps = list(preparations)
+        self._channel = channel
+        self._run_child = run_child
+        self._children: dict[int, str] = {}
+        self._lifeline_read, self._lifeline_write = os.pipe()
+
+    def serve(self) -> int:
+        wake_read, wake_write = os.pipe()
+        os.set_blocking(wake_read, False)
+        os.set_blocking(wake_write, False)
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        signal.set_wakeup_fd(wake_write, warn_on_full_buffer=False)
+        _name_process("podwire")
+        self._prepare(0)
+        while True:
+            channel = self._channel.fileno()
+            readable, _, _ = select.select([channel, wake_read], [], [])
+            if wake_read in readable:
+                with contextlib.suppress(BlockingIOError):
+                    os.read(wake_read, 4096)
+            self._reap()
+            if channel in readable:
+                try:
+                    data = self._channel.recv(MAX_MESSAGE_BYTES)
+                except ConnectionResetError:
+                    data = b""  # the supervisor closed it before it read the last message
+                if not data:
+                    self._end_children()
+                    return 0
+                self._spawn(msgpack.unpackb(data), (wake_read, wake_write))
+
+    def _send(self, message: Mapping[str, Any]) -> None:
+        with contextlib.suppress(OSError):
+            self._channel.send(msgpack.packb(message))
+
+    def _prepare(self, last: int) -> None:
+        """Do what is left of the preparations up to this one; tell the supervisor if one fails."""
+        for step in self._steps[: last + 1]:
+            prepare = self._preparations.pop(step, None)
+            if prepare is None:
+                continue
+            # Imports create many objects and no garbage: collecting would be an eighth of their
+            # time.
+            gc.disable()
+            gc.unfreeze()  # preparations look for functions among the collector's objects
+            try:
+                prepare()
+            except Exception as error:
+                is_ours = isinstance(error, PodwireError)
+                if not is_ours:
+                    os.write(2, traceback.format_exc().encode())
+                text = str(error) if is_ours else f"{type(error).__name__}: {error}"
+                usage = isinstance(error, UsageError)
+                self._send({"broken": text[:MAX_ERROR_CHARS], "usage": usage})
+            hide_objects()
+            gc.enable()
+
+    def _spawn(self, request: Mapping[str, Any], wake: tuple[int, int]) -> None:
+        role = request["spawn"]
+        step = self._steps.index(role if role in self._steps else NODES) if self._steps else -1
+        self._prepare(step)
+        # Blocked until the child no longer ignores SIGTERM, or an early one would be lost.
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+        try:
+            pid = os.fork()
+        except OSError as error:
+            # Too many processes or too little memory: only this role fails.
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+            self._send({"spawned": role, "pid": 0})
+            self._send({"failed": role, "pid": 0, "error": _cannot_fork(error)})
+            self._send({"exited": role, "pid": 0, "status": FORK_FAILED})
+            return
+        if pid == 0:
+            signal.set_wakeup_fd(-1)
+            for descriptor in (*wake, self._lifeline_write):
+                os.close(descriptor)
+            self._run_role(role, request)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+        self._children[pid] = role
+        self._send({"spawned": role, "pid": pid})
+        if role in self._steps:
+            self._prepare(step + 1)
+
+    def _run_role(self, role: str, request: Mapping[str, Any]) -> NoReturn:
+        log_path = request["log"]
+        status = 1
+        try:
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            signal.signal(signal.SIGHUP, signal.SIG_DFL)
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+            null = os.open(os.devnull, os.O_RDONLY)
+            try:
+                os.makedirs(os.path.dirname(log_path), mode=0o700, exist_ok=True)
+                log = os.open(log_path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+            except OSError as error:
+                Child(role, self._channel, -1, log_path).failed(f"{log_path}: {error.strerror}")
+                os._exit(CANNOT_START)
+            os.dup2(null, 0)
+            os.dup2(log, 1)
+            os.dup2(log, 2)
+            os.close(null)
+            os.close(log)
+            _name_process(f"podwire {role}")
+            child = Child(
+                role,
+                self._channel,
+                self._lifeline_read,
+                log_path,
+                request.get("node"),
+                request.get("changes"),
+                gathers="gathers" in request,
+            )
+            try:
+                status = self._run_child(child)
+            except Exception as error:
+                os.write(2, traceback.format_exc().encode())
+                child.failed(f"{type(error).__name__}: {error}")
+            sys.stdout.flush()
+            sys.stderr.flush()
+        finally:
+            # Skip the exit handlers and buffers inherited from the parent.
+            os._exit(status)
+
+    def _reap(self) -> None:
+        while self._children:
+            try:
+                pid, status = os.waitpid(-1, os.WNOHANG)
+            except ChildProcessError:
+                return
+            if pid == 0:
+                return
+            role = self._children.pop(pid)
+            self._send({"exited": role, "pid": pid, "status": status})
+
+    def _end_children(self) -> None:
+        for pid in self._children:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+        deadline = time.monotonic() + ORPHAN_GRACE_S
+        while self._children and time.monotonic() < deadline:
+            signal.sigtimedwait([signal.SIGCHLD], 0.05)
+            self._reap()
+        for pid in self._children:
+            with contextlib.suppress(ProcessLookupError, ChildProcessError):
+                os.kill(pid, signal.SIGKILL)
+                os.waitpid(pid, 0)
+
+
+def _cannot_fork(error: OSError) -> str:
+    return (
+        f"cannot fork: {error.strerror}; is memory low, or is the number of processes limited "
+        "(ulimit -u, or pids.max of a container)?"
+    )
+
+
+def _name_process(name: str) -> None:
+    """Show ``name`` in ps and top (15 characters, Linux only)."""
+    with contextlib.suppress(OSError), open("/proc/self/comm", "w") as file:
+        file.write(name[:15])

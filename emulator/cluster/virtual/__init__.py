@@ -1,0 +1,1 @@
+"""Runs a cluster in one process and in virtual time."""

@@ -1,0 +1,1 @@
+"""The real Linux host: its sockets, namespaces and container images."""

@@ -1,0 +1,132 @@
+"""The cable between an emulated network namespace and the real one beside it.
+
+Both have the same addresses.  What a real program sends enters the emulated namespace as if a
+socket there had made it; what arrives there and no emulated socket wants goes to the real programs.
+So routes, rules, captures and faults work on their packets as on all others.
+"""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.host.linux.core.frames import (
+    MAX_FRAME,
+    ethernet_header,
+    read_frame,
+    write_frame,
+)
+from podwire.emulator.net.stack.hooks import LocalDelivery
+from podwire.emulator.net.stack.packet import ICMP, Drop, DropReason, Packet
+from podwire.emulator.net.wire import icmpv4, ipv4
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable
+
+    from podwire.emulator.net.stack.netns import NetNs
+
+# What is read in one turn of the event loop, so that a fast program does not stop the node's other
+# work: as many frames as a batch of the underlay, or four super-segments.
+MAX_FRAMES_PER_TURN: Final = 64
+MAX_BYTES_PER_TURN: Final = 256 * 1024
+# An ICMP error quotes what fits into 576 bytes (RFC 1812 section 4.3.2.3).
+QUOTED: Final = 576 - ipv4.HEADER_LEN - icmpv4.HEADER_LEN
+
+
+class Cable(LocalDelivery):
+    """Drives ``descriptor``, that of a TAP device or packet socket with virtio's headers."""
+
+    def __init__(
+        self,
+        descriptor: int,
+        ns: NetNs,
+        mac: bytes,
+        loop: asyncio.AbstractEventLoop,
+        on_closed: Callable[[], None],
+    ) -> None:
+        """Plug it in; ``on_closed`` is told when the cable or the namespace is gone."""
+        self._descriptor = descriptor
+        self._ns = ns
+        self._loop = loop
+        self._ethernet = ethernet_header(mac)
+        self._on_closed = on_closed
+        # Frames the real kernel did not take.
+        self.lost = 0
+        os.set_blocking(descriptor, False)
+        ns.delivery = self
+        loop.add_reader(descriptor, self._read)
+
+    def unplug(self) -> None:
+        """Take the cable out; the emulated sockets go on."""
+        if self._descriptor < 0:
+            return
+        self._loop.remove_reader(self._descriptor)
+        os.close(self._descriptor)
+        self._descriptor = -1
+        self._ns.delivery = self._ns.sockets
+        self._on_closed()
+
+    def close(self) -> None:
+        """The emulated namespace is being deleted."""
+        self.unplug()
+        self._ns.sockets.close()
+
+    # -- to the real programs ----------------------------------------------------------------------
+
+    def deliver(self, packet: Packet) -> Drop | None:
+        """Give a packet to the emulated socket that wants it, else to the real side."""
+        if self._ns.sockets.wants(packet):
+            return self._ns.sockets.deliver(packet)
+        return self._write(packet.data, packet.gso_size)
+
+    def icmp_echo_reply(self, packet: Packet) -> None:
+        """Both sides get it: each knows its own identifiers."""
+        self._ns.sockets.icmp_echo_reply(packet)
+        self._write(packet.data)
+
+    def icmp_error(self, packet: Packet) -> None:
+        """Both sides get it: each knows what it has sent."""
+        self._ns.sockets.icmp_error(packet)
+        self._write(packet.data)
+
+    def _write(self, data: bytes, gso_size: int = 0) -> Drop | None:
+        try:
+            os.writev(self._descriptor, write_frame(data, gso_size, self._ethernet))
+        except OSError as error:
+            self.lost += 1
+            return Drop(DropReason.QUEUE_FULL, f"the real namespace: {error.strerror}")
+        return None
+
+    # -- from the real programs --------------------------------------------------------------------
+
+    def _read(self) -> None:
+        room = MAX_BYTES_PER_TURN
+        for _ in range(MAX_FRAMES_PER_TURN):
+            try:
+                frame = os.read(self._descriptor, MAX_FRAME)
+            except BlockingIOError:
+                break
+            except OSError:  # the device is gone
+                self.unplug()
+                break
+            for data, gso_size in read_frame(frame):
+                self._send(data, gso_size)
+            room -= len(frame)
+            if room <= 0 or self._descriptor < 0:
+                break
+        self._ns.kernel.wake()
+
+    def _send(self, data: bytes, gso_size: int) -> None:
+        if data[6] & 0x3F or data[7]:
+            # Like connection tracking, the packet path wants whole packets from programs.
+            whole = self._ns.ip.defragment(Packet(data))
+            if whole is None:
+                return
+            data = whole.data
+        drop = self._ns.output(data, gso_size=gso_size)
+        if drop is not None and drop.icmp is not None:
+            # An emulated socket gets an errno; of ICMP the real kernel makes the same.
+            source = int.from_bytes(data[12:16], "big")
+            message = icmpv4.error(*drop.icmp, data[:QUOTED], mtu=drop.mtu).emit()
+            self._write(ipv4.build(source, source, ICMP, message))

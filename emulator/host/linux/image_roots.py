@@ -1,0 +1,183 @@
+"""The file system of a container whose image is real.
+
+Everything below ``/`` is the image's, so nothing may be looked up there from outside: its links
+could lead anywhere.  Mounts are made from within, and their sources are opened before.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import stat
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.host.linux import calls
+from podwire.emulator.host.linux.user_namespace import is_known
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+SAFE: Final = calls.MS_NOSUID | calls.MS_NODEV | calls.MS_NOEXEC
+DEVICES: Final = ("full", "null", "random", "tty", "urandom", "zero")
+LINKS: Final = {
+    "fd": "/proc/self/fd",
+    "stdin": "/proc/self/fd/0",
+    "stdout": "/proc/self/fd/1",
+    "stderr": "/proc/self/fd/2",
+    "ptmx": "pts/ptmx",
+}
+
+
+class Bind(NamedTuple):
+    """A file or folder of the host, or what is ``below`` it; ``group`` gets it if not -1."""
+
+    source: str
+    below: str
+    path: str
+    read_only: bool
+    group: int = -1
+
+
+class ImageRoot(NamedTuple):
+    """What a container sees, as a request has it.
+
+    ``names`` are the layers in the folder ``layers``, the lowest first.  ``state`` has the folders
+    ``upper``, ``work`` and ``root``, which are the container's own.  ``binds`` are files and
+    folders of the host, as ``Bind`` has them.
+    """
+
+    layers: str
+    names: Sequence[str]
+    state: str
+    binds: Sequence[Bind] = ()
+    read_only: bool = False
+
+
+def mount_image(root: ImageRoot) -> str:
+    """Mount everything in this mount namespace; returns where."""
+    target = f"{root.state}/root"
+    binds = [_open_bind(Bind(*fields)) for fields in root.binds]
+    devices = [(_open(f"/dev/{name}"), f"/dev/{name}", False) for name in DEVICES]
+    # The options are at most one page: the names of layers are short, and relative.
+    os.chdir(root.layers)
+    state = root.state.replace("\\", "\\\\").replace(",", "\\,")
+    lower = ":".join(reversed(root.names))
+    options = f"lowerdir={lower},upperdir={state}/upper,workdir={state}/work,userxattr"
+    calls.mount("overlay", target, "overlay", calls.MS_NOSUID | calls.MS_NODEV, options)
+    outside = _open("/")
+    os.chroot(target)
+    os.chdir("/")
+    _mount_system()
+    for each in (*devices, *binds):
+        _bind(*each)
+    for name, text in LINKS.items():
+        os.symlink(text, f"/dev/{name}")
+    if root.read_only:
+        _make_read_only("/")
+    os.fchdir(outside)
+    os.chroot(".")
+    for descriptor in (outside, *(each[0] for each in (*devices, *binds))):
+        os.close(descriptor)
+    return target
+
+
+def _open(path: str) -> int:
+    return os.open(path, os.O_PATH | os.O_CLOEXEC)
+
+
+def _open_bind(bind: Bind) -> tuple[int, str, bool]:
+    opened = _open_below(bind.source, bind.below)
+    if bind.group >= 0 and is_known("gid", bind.group):
+        _give_to_group(opened, bind.group, writable=not bind.read_only)
+    return opened, bind.path, bind.read_only
+
+
+def _open_below(source: str, below: str) -> int:
+    """Open a folder in a volume, which is made if it is missing.
+
+    Programs write to volumes: a link there must not lead to other files of the host.
+    """
+    found = _open(source)
+    for part in below.split("/"):
+        if part in ("", "."):
+            continue
+        flags = os.O_PATH | os.O_CLOEXEC | os.O_NOFOLLOW
+        try:
+            inner = os.open(part, flags, dir_fd=found)
+        except FileNotFoundError:
+            os.mkdir(part, dir_fd=found)
+            inner = os.open(part, flags, dir_fd=found)
+            # Whoever may write to the volume may write there.
+            os.chmod(f"/proc/self/fd/{inner}", stat.S_IMODE(os.stat(found).st_mode))
+        os.close(found)
+        found = inner
+        if part == ".." or stat.S_ISLNK(os.stat(found).st_mode):
+            raise OSError(
+                errno.EINVAL, "a subPath or hostPath must not point outside its directory", below
+            )
+    return found
+
+
+def _give_to_group(top: int, group: int, *, writable: bool) -> None:
+    """Let a group use a volume, as ``fsGroup`` asks; new files in its folders are the group's.
+
+    Programs of other pods may change the volume meanwhile: no link is followed.
+    """
+    if os.stat(top).st_gid == group:
+        return  # an earlier container had it
+    bits = stat.S_IRGRP | (stat.S_IWGRP if writable else 0)
+    for _, folders, files, place in os.fwalk(f"/proc/self/fd/{top}/."):
+        for name in (*folders, *files):
+            opened = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=place)
+            _let_group_use(opened, group, bits)
+            os.close(opened)
+    _let_group_use(top, group, bits)
+
+
+def _let_group_use(opened: int, group: int, bits: int) -> None:
+    mode = os.stat(opened).st_mode
+    if stat.S_ISLNK(mode):
+        return
+    if stat.S_ISDIR(mode):
+        bits |= stat.S_IXGRP | stat.S_ISGID
+    os.chown(f"/proc/self/fd/{opened}", -1, group)
+    os.chmod(f"/proc/self/fd/{opened}", stat.S_IMODE(mode) | bits)
+
+
+def _mount_system() -> None:
+    for name in ("proc", "sys", "dev"):
+        os.makedirs(f"/{name}", exist_ok=True)
+    calls.mount("proc", "/proc", "proc", SAFE)
+    calls.mount("/proc/sys", "/proc/sys", flags=calls.MS_BIND)
+    _make_read_only("/proc/sys")
+    with contextlib.suppress(PermissionError):  # it stays empty where the host hides parts of it
+        calls.mount("sysfs", "/sys", "sysfs", SAFE | calls.MS_RDONLY)
+    calls.mount("tmpfs", "/dev", "tmpfs", calls.MS_NOSUID, "mode=755,size=64k")
+    for name in ("pts", "shm", "mqueue"):
+        os.mkdir(f"/dev/{name}")
+    # Terminals are devices: with MS_NODEV they cannot be opened.
+    options = "newinstance,ptmxmode=0666,mode=0620"
+    calls.mount("devpts", "/dev/pts", "devpts", SAFE & ~calls.MS_NODEV, options)
+    calls.mount("tmpfs", "/dev/shm", "tmpfs", SAFE, "mode=1777,size=64m")
+    calls.mount("mqueue", "/dev/mqueue", "mqueue", SAFE)
+
+
+def _bind(source: int, path: str, read_only: bool) -> None:
+    """Let an opened file or folder appear at a path, which is made if it is missing."""
+    # The image may have a link there; it leads to a place of the container.
+    path = os.path.realpath(path)
+    if stat.S_ISDIR(os.stat(source).st_mode):
+        os.makedirs(path, exist_ok=True)
+    else:
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        os.close(os.open(path, os.O_CREAT | os.O_RDONLY | os.O_CLOEXEC, 0o644))
+    calls.mount(f"/proc/self/fd/{source}", path, flags=calls.MS_BIND)
+    if read_only:
+        _make_read_only(path)
+
+
+def _make_read_only(path: str) -> None:
+    """Forbid writing to a mount; what it forbids already must stay forbidden."""
+    kept = os.statvfs(path).f_flag & SAFE
+    calls.mount("none", path, flags=calls.MS_REMOUNT | calls.MS_BIND | calls.MS_RDONLY | kept)

@@ -1,0 +1,205 @@
+"""Runs a program of this machine in a real network namespace.
+
+Terminal, directory, files and signals are the caller's; only the network is another one, and the
+host's files that name it.  Nothing of this is left on the disk.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import select
+import signal
+import socket
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+
+from podwire.emulator.host.linux import calls
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+# Libraries ask these daemons for names over unix sockets, which no network namespace stops: they
+# would answer with the host's.
+NAME_SERVICES: Final = ("/run/systemd/resolve", "/run/nscd", "/run/avahi-daemon")
+# What others send to this process is meant for the program.
+FORWARDED: Final = (signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGCONT)
+# Ctrl-C and Ctrl-\\ reach the program anyway, and are its own affair.
+TERMINAL_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
+# Python ignores these; programs do not expect that.
+PYTHON_IGNORES: Final = (signal.SIGPIPE, signal.SIGXFSZ)
+# Exit codes of shells.
+NOT_EXECUTABLE, NOT_FOUND = 126, 127
+# How long a program whose network is gone gets between SIGHUP and SIGKILL.
+GRACE_MS: Final = 2000
+SCRATCH: Final = "/tmp"
+
+
+class Joined(NamedTuple):
+    """Where a program runs: descriptors of namespaces, and what differs from the host."""
+
+    user_namespace: int
+    network: int
+    hostname: str
+    files: Mapping[str, bytes]
+
+
+class ProgramEnd(NamedTuple):
+    """``code`` is as in a shell; ``lost`` if the program ended because the network was gone."""
+
+    code: int
+    lost: bool = False
+
+
+def run_program(
+    argv: Sequence[str], env: Mapping[str, str], place: Joined, gone: int
+) -> ProgramEnd:
+    """Run a program to its end; ``gone`` becomes readable when its network is gone.
+
+    Raises OSError if it cannot be started; ``filename`` says what failed.
+    """
+    errors, report = os.pipe()
+    child = os.fork()
+    if child == 0:
+        _start(argv, env, place, report)
+    os.close(report)
+    before = {number: signal.getsignal(number) for number in (*TERMINAL_SIGNALS, *FORWARDED)}
+    try:
+        return _run(child, errors, gone)
+    finally:
+        for each, handler in before.items():
+            signal.signal(each, handler)
+
+
+def _run(child: int, errors: int, gone: int) -> ProgramEnd:
+    for number in TERMINAL_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    with open(errors, "rb") as said:
+        failure = said.read().decode(errors="replace")
+    if failure:
+        os.waitpid(child, 0)
+        code, where, text = failure.split("\0")
+        raise OSError(int(code), text, where)
+    for number in FORWARDED:
+        if signal.getsignal(number) is not signal.SIG_IGN:  # nohup
+            signal.signal(number, lambda received, _: _signal(child, received))
+    signal.signal(signal.SIGCHLD, lambda *_: _stop_like(child))
+    return _wait(child, gone)
+
+
+def _signal(child: int, number: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(child, number)
+
+
+def _stop_like(child: int) -> None:
+    """Stop when the program has stopped itself, so that the shell knows; ``fg`` continues both."""
+    with contextlib.suppress(ChildProcessError):  # it has ended
+        if os.waitid(os.P_PID, child, os.WSTOPPED | os.WNOHANG) is not None:
+            os.kill(os.getpid(), signal.SIGSTOP)
+
+
+def _wait(child: int, gone: int) -> ProgramEnd:
+    ended = calls.pidfd_open(child)
+    waiting = select.poll()
+    waiting.register(ended, select.POLLIN)
+    waiting.register(gone, select.POLLIN)
+    lost, timeout_ms = False, None
+    while True:
+        ready = [descriptor for descriptor, _ in waiting.poll(timeout_ms)]
+        if ended in ready:
+            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+            _, status = os.waitpid(child, 0)
+            code = os.waitstatus_to_exitcode(status)
+            return ProgramEnd(code if code >= 0 else 128 - code, lost or gone in ready)
+        if lost:
+            _signal(child, signal.SIGKILL)
+            continue
+        _signal(child, signal.SIGHUP)
+        _signal(child, signal.SIGCONT)
+        waiting.unregister(gone)
+        lost, timeout_ms = True, GRACE_MS
+
+
+def _start(argv: Sequence[str], env: Mapping[str, str], place: Joined, report: int) -> NoReturn:
+    """Enter the namespaces and become the program."""
+    try:
+        for number in PYTHON_IGNORES:
+            signal.signal(number, signal.SIG_DFL)
+        parent = os.getppid()
+        _enter(place)
+        calls.prctl(calls.PR_SET_PDEATHSIG, signal.SIGKILL)
+        if os.getppid() != parent:
+            os._exit(128 + signal.SIGKILL)
+        os.execve(find_program(argv[0], env.get("PATH", os.defpath)), list(argv), dict(env))
+    except OSError as error:
+        where = argv[0] if error.filename is None else error.filename
+        text = f"{error.errno or 0}\0{where}\0{error.strerror or error}"
+        os.write(report, text.encode(errors="surrogateescape"))
+    except BaseException as error:
+        os.write(report, f"0\0{argv[0]}\0{type(error).__name__}: {error}".encode())
+    finally:
+        os._exit(1)
+
+
+def find_program(word: str, search: str) -> str:
+    """The path of a program; folders that cannot be read are passed over, as shells do."""
+    if "/" in word:
+        return word
+    for folder in search.split(os.pathsep):
+        path = os.path.join(folder or ".", word)
+        if os.path.isfile(path) and os.access(path, os.X_OK):
+            return path
+    raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), word)
+
+
+def _enter(place: Joined) -> None:
+    uid, gid = os.getuid(), os.getgid()
+    others = calls.NEWNS | calls.NEWUTS
+    try:
+        calls.unshare(others)
+        is_root = True
+    except PermissionError:
+        is_root = False
+        try:
+            calls.setns(place.user_namespace, calls.NEWUSER)
+        except PermissionError as error:
+            why = "cannot be joined from here; leave the pod or container you are in first"
+            raise OSError(0, why, "the cluster's network") from error
+        calls.unshare(others)
+    calls.setns(place.network, calls.NEWNET)
+    calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
+    socket.sethostname(place.hostname)
+    _replace_files(place.files)
+    if not is_root:
+        # Files and processes look as ever, and no capability is left.
+        calls.unshare(calls.NEWUSER)
+        calls.map_ids((uid, gid), (0, 0))
+
+
+def _replace_files(files: Mapping[str, bytes]) -> None:
+    """Put other files in the places of the host's, for this process and its children."""
+    targets = {os.path.realpath(name): content for name, content in files.items()}
+    for folder in NAME_SERVICES:
+        if os.path.isdir(folder):
+            # resolv.conf may be a link into it.
+            inside = {name: text for name, text in targets.items() if name.startswith(f"{folder}/")}
+            calls.mount("tmpfs", folder, "tmpfs", options="size=64k,mode=755")
+            for name, text in inside.items():
+                os.makedirs(os.path.dirname(name), exist_ok=True)
+                _write(name, text)
+                del targets[name]
+    targets = {name: text for name, text in targets.items() if os.path.isfile(name)}
+    calls.mount("tmpfs", SCRATCH, "tmpfs", options="size=1m,mode=700")
+    try:
+        for number, (name, text) in enumerate(targets.items()):
+            _write(f"{SCRATCH}/{number}", text)
+            calls.mount(f"{SCRATCH}/{number}", name, flags=calls.MS_BIND)
+    finally:
+        calls.unmount(SCRATCH)
+
+
+def _write(name: str, text: bytes) -> None:
+    with open(name, "wb") as file:
+        file.write(text)
+    os.chmod(name, 0o644)

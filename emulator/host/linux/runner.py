@@ -1,0 +1,385 @@
+"""The runner: a process that owns the real network namespaces of one node.
+
+It has a user namespace in which the cluster's user is root, and a PID namespace above all that it
+will start, so its end is theirs.  The node and it exchange JSON over a SOCK_SEQPACKET socket, with
+descriptors beside it:
+
+    runner → node   {"ready": true, "first_user"}, with its user namespace; or {"errno", "error"},
+                    and it ends
+    node → runner   {"id", "op", …}
+    runner → node   {"id", …}, or {"id", "errno", "error"}
+
+    op              fields             answer
+    sandbox         name, hostname,    the cable and the network namespace, as descriptors
+                    interface
+    follow          name, interface    the interface has other addresses, routes or another MTU
+    end             name
+    run             sandbox, argv,     {"pid", "process"}: its number here, and on the machine; the
+                                       terminal's master if it has a "tty"
+                    env, cwd, tty,
+                    root, mounts; the standard streams as descriptors
+                    With image and rights, see ``image_roots.py`` and ``confinement.py``, it is a
+                    program of a container image.  Its "processes" are its "own" (the default),
+                    "shared" by the sandbox, or those of the container with that pid; "group" is
+                    the folder of its control group.
+    exec            pid, argv, env,    the same, for one more program in the container of ``pid``
+                    cwd, tty, rights; streams
+    kill            pid, signal
+
+When a program ends that ``run`` or ``exec`` has started, the node is told {"exit": pid, "code"}.
+
+A second process stays outside of these namespaces.  Programs that others have started in them, as
+``podwire join`` does, are not the runner's children: when their network is gone, this process ends
+them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import json
+import os
+import resource
+import select
+import signal
+import socket
+import sys
+import time
+from typing import TYPE_CHECKING, Any, Final, NoReturn
+
+from podwire.emulator.host.linux import calls, wires
+from podwire.emulator.host.linux.containers import ALL, Program, make_root, start
+from podwire.emulator.host.linux.leftovers import end_programs
+from podwire.emulator.host.linux.pause import start_pause
+from podwire.emulator.host.linux.user_namespace import enter
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    # Fields, and descriptors that are given away.
+    Answer = tuple[dict[str, Any], list[int]]
+
+# A node with a thousand peers has as many routes, of some 50 bytes each.
+MAX_MESSAGE: Final = 1 << 20
+MAX_DESCRIPTORS: Final = 8
+OWN_NAMESPACES: Final = calls.NEWPID | calls.NEWNET | calls.NEWNS | calls.NEWUTS | calls.NEWIPC
+# Processes and threads of a node's real programs, as one of them may fork without end.  Kubelets
+# have such a limit where podPidsLimit says so.
+MAX_PROCESSES: Final = 8192
+# What a sandbox has of its own, and the files of /proc/self/ns.
+SANDBOX_KINDS: Final = {"net": calls.NEWNET, "uts": calls.NEWUTS, "ipc": calls.NEWIPC}
+
+
+def own_namespace(kind: str) -> int:
+    """A descriptor of a namespace that this process is in."""
+    return os.open(f"/proc/self/ns/{kind}", os.O_RDONLY | os.O_CLOEXEC)
+
+
+class Sandbox:
+    """The namespaces of one pod or node."""
+
+    def __init__(self, interface: dict[str, Any]) -> None:
+        self.interface = interface
+        self.namespaces = {kind: own_namespace(kind) for kind in SANDBOX_KINDS}
+        # Process 1 of all containers, if they share their processes, and its PID namespace.
+        self.pause = 0
+        self.pids = -1
+
+    def close(self) -> None:
+        """Give them up."""
+        for descriptor in self.namespaces.values():
+            os.close(descriptor)
+        if self.pause:
+            os.close(self.pids)
+            os.kill(self.pause, signal.SIGKILL)
+
+
+class Runner:
+    """Serves the requests of one node."""
+
+    def __init__(self, node: socket.socket, living: int) -> None:
+        """``living`` is a pipe that is told which network namespaces there are."""
+        self._node = node
+        self._living = living
+        self._home = {kind: own_namespace(kind) for kind in SANDBOX_KINDS}
+        self._home_pids = own_namespace("pid")
+        # The descriptors of started programs, by their numbers.
+        self._programs: dict[int, int] = {}
+        # Those of them that nobody has asked for.
+        self._pauses: set[int] = set()
+        self._events = select.poll()
+        self.sandboxes: dict[str, Sandbox] = {}
+        self.operations: dict[str, Callable[..., Answer]] = {
+            "sandbox": self.sandbox,
+            "follow": self.follow,
+            "end": self.end,
+            "run": self.run,
+            "exec": self.exec,
+            "kill": self.kill,
+        }
+
+    def sandbox(
+        self, streams: Sequence[int], name: str, hostname: str, interface: dict[str, Any]
+    ) -> Answer:
+        """Make a pod's or node's namespaces, and the cable to the emulated side."""
+        calls.unshare(calls.NEWNET | calls.NEWUTS | calls.NEWIPC)
+        try:
+            cable = wires.open_wire(interface["name"])
+            try:
+                wires.set_up(interface)
+                socket.sethostname(hostname)
+                made = self.sandboxes[name] = Sandbox(interface)
+            except BaseException:
+                os.close(cable)
+                raise
+            self._tell_living()
+            return {}, [cable, os.dup(made.namespaces["net"])]
+        finally:
+            self._go_home()
+
+    def follow(self, streams: Sequence[int], name: str, interface: dict[str, Any]) -> Answer:
+        """Change a sandbox's interface as the emulated ones have changed."""
+        made = self.sandboxes[name]
+        calls.setns(made.namespaces["net"], calls.NEWNET)
+        try:
+            wires.follow(made.interface, interface)
+            made.interface = interface
+            return {}, []
+        finally:
+            self._go_home()
+
+    def end(self, streams: Sequence[int], name: str) -> Answer:
+        """Forget a sandbox; the programs in it end."""
+        made = self.sandboxes.pop(name, None)
+        if made is not None:
+            made.close()
+            self._tell_living()
+        return {}, []
+
+    def run(
+        self,
+        streams: Sequence[int],
+        sandbox: str,
+        root: str = "",
+        mounts: Sequence[dict[str, Any]] = (),
+        image: dict[str, Any] | None = None,
+        processes: str | int = "own",
+        **program: Any,
+    ) -> Answer:
+        """Start a container: its mounts are its own, the rest is the sandbox's."""
+        made = self.sandboxes[sandbox]
+
+        def enter() -> None:
+            for kind, flag in SANDBOX_KINDS.items():
+                calls.setns(made.namespaces[kind], flag)
+            make_root(root, mounts, image)
+
+        pids = -1
+        if processes == "shared":
+            pids = self._shared_processes(made)
+        elif processes != "own":
+            pids = self._programs[int(processes)]
+        return self._start(program, streams, enter, pids)
+
+    def _shared_processes(self, sandbox: Sandbox) -> int:
+        """The PID namespace of a sandbox, which is made for its first container."""
+        if not sandbox.pause:
+            calls.unshare(calls.NEWPID)
+            try:
+                sandbox.pause = start_pause()
+                sandbox.pids = own_namespace("pid_for_children")
+            finally:
+                calls.setns(self._home_pids, calls.NEWPID)
+            self._pauses.add(sandbox.pause)
+            self._watch_end(sandbox.pause)
+        return sandbox.pids
+
+    def exec(self, streams: Sequence[int], pid: int, **program: Any) -> Answer:
+        """Start one more program in a container."""
+        container = self._programs[pid]
+        return self._start(program, streams, lambda: calls.setns(container, ALL), container)
+
+    def _start(
+        self,
+        program: dict[str, Any],
+        streams: Sequence[int],
+        enter: Callable[[], None],
+        pids: int,
+    ) -> Answer:
+        """Start a program in a PID namespace, or in a new one if it is -1."""
+        try:
+            if pids < 0:
+                calls.unshare(calls.NEWPID)
+            else:
+                calls.setns(pids, calls.NEWPID)
+            started = start(Program(**program), streams, enter)
+        finally:
+            calls.setns(self._home_pids, calls.NEWPID)
+        descriptor = self._watch_end(started.pid)
+        answer = {"pid": started.pid, "process": _number_outside(descriptor)}
+        return answer, [] if started.terminal < 0 else [started.terminal]
+
+    def _watch_end(self, pid: int) -> int:
+        """Have ``_ended`` called when a child ends; returns its descriptor."""
+        descriptor = self._programs[pid] = calls.pidfd_open(pid)
+        self._events.register(descriptor, select.POLLIN)
+        return descriptor
+
+    def kill(self, streams: Sequence[int], pid: int, signal: int) -> Answer:
+        """Send a signal; it is no error if the program has ended."""
+        if pid in self._programs:
+            os.kill(pid, signal)
+        return {}, []
+
+    def _ended(self, descriptor: int) -> None:
+        """Tell the node of a program that has ended."""
+        pid = next(pid for pid, each in self._programs.items() if each == descriptor)
+        self._events.unregister(descriptor)
+        del self._programs[pid]
+        os.close(descriptor)
+        _, status = os.waitpid(pid, 0)
+        if pid in self._pauses:
+            self._pauses.remove(pid)
+            return
+        code = os.waitstatus_to_exitcode(status)
+        send(self._node, {"exit": pid, "code": code if code >= 0 else 128 - code}, [])
+
+    def _go_home(self) -> None:
+        for kind, flag in SANDBOX_KINDS.items():
+            calls.setns(self._home[kind], flag)
+
+    def _tell_living(self) -> None:
+        inodes = [os.fstat(each.namespaces["net"]).st_ino for each in self.sandboxes.values()]
+        os.write(self._living, json.dumps(inodes).encode() + b"\n")
+
+    def serve(self, first_user: int) -> None:
+        """Serve until the node is gone; for ``first_user`` see ``user_namespace.enter``."""
+        hello = {"ready": True, "first_user": first_user}
+        send(self._node, hello, [own_namespace("user")])
+        self._events.register(self._node, select.POLLIN)
+        while True:
+            for descriptor, _ in self._events.poll():
+                if descriptor != self._node.fileno():
+                    self._ended(descriptor)
+                elif not self._answer():
+                    return
+
+    def _answer(self) -> bool:
+        """Answer one request; False if the node is gone."""
+        try:
+            data, streams, _, _ = socket.recv_fds(self._node, MAX_MESSAGE, MAX_DESCRIPTORS)
+        except ConnectionResetError:  # the node went before it had read an answer
+            return False
+        if not data:
+            return False
+        request = json.loads(data)
+        number, operation = request.pop("id"), request.pop("op")
+        try:
+            answer, descriptors = self.operations[operation](streams, **request)
+        except OSError as error:
+            answer, descriptors = failure(error), []
+        except KeyError as error:
+            answer = {"errno": errno.ESRCH, "error": f"{operation}: {error} not found"}
+            descriptors = []
+        send(self._node, {"id": number, **answer}, descriptors)
+        for descriptor in (*descriptors, *streams):
+            os.close(descriptor)
+        return True
+
+
+def _number_outside(descriptor: int) -> int:
+    """The number that the machine's /proc, which the runner sees, has for a process."""
+    with open(f"/proc/self/fdinfo/{descriptor}") as file:
+        fields = dict(line.split(":", 1) for line in file)
+    return int(fields["Pid"])
+
+
+def failure(error: OSError) -> dict[str, Any]:
+    """An error as a message."""
+    where = f"{error.filename}: " if error.filename else ""
+    return {"errno": error.errno or 0, "error": f"{where}{error.strerror or error}"}
+
+
+def send(to: socket.socket, message: dict[str, Any], descriptors: list[int]) -> None:
+    """Send a message; nobody may be there any more."""
+    with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+        socket.send_fds(to, [json.dumps(message).encode()], descriptors)
+
+
+def main(descriptor: int) -> NoReturn:
+    """Run as the node's child, which has the other end of the socket ``descriptor``.
+
+    This process becomes the one outside.
+    """
+    for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, signal.SIG_IGN)  # its end is the node's
+    calls.prctl(calls.PR_SET_CHILD_SUBREAPER, 1)
+    living_out, living_in = os.pipe()
+    adopted_out, adopted_in = os.pipe()
+    founder = os.fork()
+    if founder == 0:
+        os.close(living_out)
+        _found(socket.socket(fileno=descriptor), living_in, adopted_out, adopted_in)
+    for each in (descriptor, living_in, adopted_out):
+        os.close(each)
+    os.waitpid(founder, 0)
+    os.close(adopted_in)
+    _watch(living_out)
+    with contextlib.suppress(ChildProcessError):
+        os.wait()
+    os._exit(0)
+
+
+def _found(node: socket.socket, living: int, adopted_out: int, adopted_in: int) -> NoReturn:
+    """Make the namespaces.  Only a child can be process 1 of the new PID namespace."""
+    try:
+        _limit_processes()
+        first_user = enter(OWN_NAMESPACES)
+        is_founder = os.fork() > 0
+    except OSError as error:
+        send(node, failure(error), [])
+        os._exit(1)
+    if is_founder:
+        os._exit(0)
+    status = 1
+    try:
+        os.close(adopted_in)
+        # Until the process outside is the parent, whose end must be this one's.
+        os.read(adopted_out, 1)
+        calls.prctl(calls.PR_SET_PDEATHSIG, signal.SIGKILL)
+        calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
+        # Nor can containers look into its forks, whatever capabilities they were given.
+        calls.prctl(calls.PR_SET_DUMPABLE, 0)
+        Runner(node, living).serve(first_user)
+        status = 0
+    except BaseException:
+        sys.excepthook(*sys.exc_info())
+    finally:
+        os._exit(status)
+
+
+def _limit_processes() -> None:
+    """Set before the user namespace is made, the limit holds for all in it together.
+
+    The kernel compares it with all that the user runs on this machine.
+    """
+    with open("/proc/loadavg") as file:
+        running = int(file.read().split()[3].partition("/")[2])
+    _, most = resource.getrlimit(resource.RLIMIT_NPROC)
+    limit = running + MAX_PROCESSES
+    if most == resource.RLIM_INFINITY or limit < most:
+        resource.setrlimit(resource.RLIMIT_NPROC, (limit, limit))
+
+
+def _watch(living: int) -> None:
+    """End the programs whose network namespace is gone; return when the runner has ended."""
+    buffer, inodes = b"", set[int]()
+    while True:
+        data = os.read(living, MAX_MESSAGE)
+        *whole, buffer = (buffer + data).split(b"\n")
+        known = set(json.loads(whole[-1])) if whole else inodes if data else set()
+        if gone := inodes - known:
+            end_programs(gone, time.monotonic, time.sleep)
+        inodes = known
+        if not data:
+            return

@@ -1,0 +1,217 @@
+"""The real network namespaces of a node: one beside each emulated one that needs it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.linux.cable import Cable
+from podwire.emulator.host.linux.core.interface import interface_of
+from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import Sequence
+
+    from podwire.emulator.host.linux.core.interface import Interface
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
+
+NIC: Final = "eth0"
+# How often changed addresses and routes are taken over: a node's change when others join.
+FOLLOW_S: Final = 0.5
+
+
+class Started(NamedTuple):
+    """A program; ``ended`` gets its exit code, ``terminal`` is the master of its tty or -1.
+
+    ``pid`` is its number for the runner, ``process`` that of this machine.
+    """
+
+    pid: int
+    ended: asyncio.Future[int]
+    terminal: int
+    process: int
+
+
+class Twin:
+    """A real network namespace with the addresses of an emulated one.
+
+    ``network`` is its descriptor, valid until ``gone`` is set.
+    """
+
+    def __init__(self, ns: NetNs, interface: Interface, network: int) -> None:
+        self.ns = ns
+        self.interface = interface
+        self.network = network
+        self.gone = asyncio.Event()
+
+
+class Twins:
+    """All of one kernel, and the runner that owns them; it runs while there are any."""
+
+    def __init__(self, kernel: Kernel, log: logging.Logger) -> None:
+        self._kernel = kernel
+        self._log = log
+        self._twins: dict[str, Twin] = {}
+        self._lock = asyncio.Lock()
+        self._runner: RunnerClient | None = None
+        # Whether one is being made, which needs the runner.
+        self._is_making = False
+        self._timer: asyncio.TimerHandle | None = None
+        self._generation = 0
+        # Of the programs that were started.
+        self._exits: dict[int, asyncio.Future[int]] = {}
+
+    @property
+    def user_namespace(self) -> int:
+        """A descriptor of the user namespace that owns them."""
+        assert self._runner is not None, "get() a twin first"
+        return self._runner.user_namespace
+
+    @property
+    def first_user(self) -> int:
+        """The first subordinate user that containers can have, 0 without any."""
+        assert self._runner is not None, "get() a twin first"
+        return self._runner.first_user
+
+    async def get(self, ns: NetNs, hostname: str) -> Twin:
+        """The twin of a namespace, made if need be.
+
+        Raises PodwireError if this machine does not allow it, UsageError if ``ns`` has no eth0.
+        """
+        async with self._lock:
+            found = self._twins.get(ns.name)
+            if found is None or found.ns is not ns:
+                self._is_making = True
+                try:
+                    found = await self._make(ns, hostname)
+                finally:
+                    self._is_making = False
+                    self._close_unused()
+            return found
+
+    async def _make(self, ns: NetNs, hostname: str) -> Twin:
+        interface = interface_of(ns, NIC)
+        if self._runner is None:
+            runner = RunnerClient(self._runner_ended, self._program_ended)
+            try:
+                await runner.start()
+            except BaseException:
+                runner.close()
+                raise
+            self._runner = runner
+        try:
+            _, (cable, network) = await self._runner.ask(
+                "sandbox", name=ns.name, hostname=hostname, interface=interface.message()
+            )
+        except RunnerError as error:
+            raise PodwireError(
+                f"cannot create a host network namespace: {error}; run 'podwire doctor' to see "
+                "what is missing"
+            ) from None
+        except asyncio.CancelledError:
+            self._end(ns.name)
+            raise
+        twin = Twin(ns, interface, network)
+        if ns.name not in self._kernel.netns_names():
+            os.close(cable)
+            self._forget(twin)
+            raise PodwireError("its network namespace was removed during setup")
+        self._twins[ns.name] = twin
+        mac = bytes.fromhex(interface.mac)
+        Cable(cable, ns, mac, asyncio.get_running_loop(), lambda: self._unplugged(twin))
+        if self._timer is None:
+            self._follow_later()
+        return twin
+
+    async def start(self, operation: str, streams: Sequence[int], **fields: Any) -> Started:
+        """Start a program: ``run`` and ``exec`` of the runner; raises RunnerError."""
+        if self._runner is None:
+            raise RunnerError(0, "the runner of real programs has exited")
+        answer, descriptors = await self._runner.ask(operation, streams, **fields)
+        ended = self._exit_of(answer["pid"])
+        ended.add_done_callback(lambda _: self._exits.pop(answer["pid"], None))
+        terminal = descriptors[0] if descriptors else -1
+        return Started(answer["pid"], ended, terminal, answer["process"])
+
+    def kill(self, pid: int, number: int) -> None:
+        """Send a signal to such a program; raises RunnerError if the runner has ended."""
+        if self._runner is None:
+            raise RunnerError(0, "the runner of real programs has exited")
+        self._runner.tell("kill", pid=pid, signal=number)
+
+    def _exit_of(self, pid: int) -> asyncio.Future[int]:
+        return self._exits.setdefault(pid, asyncio.get_running_loop().create_future())
+
+    def _program_ended(self, pid: int, code: int) -> None:
+        ended = self._exit_of(pid)
+        if not ended.done():
+            ended.set_result(code)
+
+    def _unplugged(self, twin: Twin) -> None:
+        if self._twins.get(twin.ns.name) is twin:
+            del self._twins[twin.ns.name]
+        self._forget(twin)
+
+    def _forget(self, twin: Twin) -> None:
+        twin.gone.set()
+        os.close(twin.network)
+        self._end(twin.ns.name)
+        self._close_unused()
+
+    def _end(self, name: str) -> None:
+        """Have the runner forget a sandbox."""
+        if self._runner is not None:
+            with contextlib.suppress(RunnerError):  # it hangs, and gives all up when it ends
+                self._runner.tell("end", name=name)
+
+    def _close_unused(self) -> None:
+        if self._runner is not None and not (self._twins or self._is_making):
+            self._runner.close()
+
+    def _runner_ended(self) -> None:
+        """Without it no real program of the node has a network: the cables are pulled out."""
+        self._runner = None
+        exits, self._exits = self._exits, {}
+        for ended in exits.values():
+            if not ended.done():
+                ended.set_result(128 + signal.SIGKILL)
+        for twin in list(self._twins.values()):
+            if isinstance(twin.ns.delivery, Cable):
+                twin.ns.delivery.unplug()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def close(self) -> None:
+        """End the runner, and all programs in the namespaces."""
+        if self._runner is not None:
+            self._runner.close()
+
+    def _follow_later(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(FOLLOW_S, self._follow)
+
+    def _follow(self) -> None:
+        """Take changes of the emulated interfaces over."""
+        if self._generation != self._kernel.generation and self._runner is not None:
+            self._generation = self._kernel.generation
+            for twin in self._twins.values():
+                if NIC not in twin.ns.devices:
+                    continue
+                interface = interface_of(twin.ns, NIC)
+                if interface == twin.interface:
+                    continue
+                twin.interface = interface
+                try:
+                    self._runner.tell("follow", name=twin.ns.name, interface=interface.message())
+                except RunnerError as error:
+                    self._log.warning(
+                        "real programs in %s do not see its new addresses and routes: %s",
+                        *(twin.ns.name or "the node's network", error),
+                    )
+        self._follow_later()

@@ -1,0 +1,154 @@
+"""The real end of a cable: a network device whose frames a descriptor carries, and its settings.
+
+All of this works on the network namespace that this process is in.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import socket
+import struct
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.host.linux.calls import NEWNET, setns, unshare
+from podwire.emulator.host.linux.netlink import RT_TABLE_LOCAL, Netlink
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+TUN_DEVICE: Final = "/dev/net/tun"
+# linux/if_tun.h
+TUNSETIFF, TUNSETOFFLOAD, TUNSETVNETHDRSZ = 0x400454CA, 0x400454D0, 0x400454D8
+IFF_TAP, IFF_NO_PI, IFF_VNET_HDR = 0x0002, 0x1000, 0x4000
+TUN_F_CSUM, TUN_F_TSO4 = 1, 2
+VNET_HEADER_LEN: Final = 10
+# linux/if_packet.h
+SOL_PACKET, PACKET_VNET_HDR, PACKET_QDISC_BYPASS = 263, 15, 20
+ETH_P_IP: Final = 0x0800
+# What a packet socket may hold; the kernel cuts it to net.core.rmem_max.
+PACKET_BUFFER: Final = 16 << 20
+# The table in which a namespace's own addresses lead to the emulated side.
+SHARED_TABLE: Final = 100
+# Source ports of real programs.  Emulated sockets take theirs from 32768 on: a connection of one
+# kind must not look like one of the other.
+LOCAL_PORTS: Final = "10000 29999"
+
+Message = dict[str, Any]
+
+
+def open_tap(name: str) -> int:
+    """Make a TAP device; its frames go through the descriptor, behind virtio's header."""
+    descriptor = os.open(TUN_DEVICE, os.O_RDWR | os.O_CLOEXEC)
+    try:
+        flags = IFF_TAP | IFF_NO_PI | IFF_VNET_HDR
+        fcntl.ioctl(descriptor, TUNSETIFF, struct.pack("16sH22x", name.encode(), flags))
+        fcntl.ioctl(descriptor, TUNSETVNETHDRSZ, struct.pack("i", VNET_HEADER_LEN))
+        fcntl.ioctl(descriptor, TUNSETOFFLOAD, TUN_F_CSUM | TUN_F_TSO4)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def open_veth(name: str) -> int:
+    """The same without a device file: a veth, whose far end a packet socket reads.
+
+    The far end is in a network namespace of its own, which only the socket keeps.
+    """
+    here = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        unshare(NEWNET)
+        with Netlink() as netlink:
+            netlink.add_veth("wire", name, here)
+            netlink.set_link("wire", arp=False)
+        wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_CLOEXEC, 0)
+        try:
+            wire.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
+            wire.setsockopt(SOL_PACKET, PACKET_QDISC_BYPASS, 1)
+            for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
+                wire.setsockopt(socket.SOL_SOCKET, option, PACKET_BUFFER)
+            wire.bind(("wire", ETH_P_IP))
+        except OSError:
+            wire.close()
+            raise
+        return wire.detach()
+    finally:
+        setns(here, NEWNET)
+        os.close(here)
+
+
+def open_wire(name: str) -> int:
+    """Make the device in the first way that this machine allows."""
+    try:
+        return open_tap(name)
+    except OSError:
+        return open_veth(name)
+
+
+def write_sysctls(values: Mapping[str, object]) -> None:
+    """Change settings below /proc/sys; where it is read-only they stay as they are."""
+    for name, value in values.items():
+        with contextlib.suppress(OSError), open(f"/proc/sys/{name}", "w") as file:
+            file.write(str(value))
+
+
+def set_up(interface: Message) -> None:
+    """Give a new device and its namespace what the emulated one has.
+
+    Even what goes to an own address, localhost included, leaves by the device: on the other side
+    are emulated programs with the same addresses.
+    """
+    name = interface["name"]
+    with Netlink() as netlink:
+        netlink.set_link("lo")
+        write_sysctls(
+            {
+                # Ports below 1024 and ping, for programs without capabilities.
+                "net/ipv4/ip_unprivileged_port_start": 0,
+                "net/ipv4/ping_group_range": "0 0",
+                "net/ipv4/ip_local_port_range": LOCAL_PORTS,
+                # Else TCP makes its super-segments as small as a slow path deserves.
+                "net/ipv4/tcp_min_tso_segs": 44,
+                f"net/ipv6/conf/{name}/disable_ipv6": 1,
+                # New namespaces may have the host's strict values.
+                "net/ipv4/conf/all/rp_filter": 0,
+                f"net/ipv4/conf/{name}/rp_filter": 0,
+                f"net/ipv4/conf/{name}/accept_local": 1,
+                f"net/ipv4/conf/{name}/route_localnet": 1,
+            }
+        )
+        mac = bytes.fromhex(interface["mac"])
+        netlink.set_link(name, up=False, mac=mac, mtu=interface["mtu"], arp=False)
+        netlink.set_link(name)
+        netlink.route(name, "127.0.0.0", 8, source="127.0.0.1", table=SHARED_TABLE)
+        netlink.rule(1, RT_TABLE_LOCAL, incoming=name)
+        netlink.rule(2, SHARED_TABLE)
+        netlink.rule(0, RT_TABLE_LOCAL, add=False)
+    follow({"addresses": (), "routes": (), "mtu": interface["mtu"]}, interface)
+
+
+def follow(old: Message, new: Message) -> None:
+    """Change addresses, routes and MTU from the old ones to the new ones."""
+    name = new["name"]
+    had, has = ({tuple(each) for each in side["addresses"]} for side in (old, new))
+    routed = {tuple(each) for each in old["routes"]}
+    kept = {tuple(each[:2]) for each in new["routes"]}
+    with Netlink() as netlink:
+        if old["mtu"] != new["mtu"]:
+            netlink.set_link(name, mtu=new["mtu"])
+        for address, length in new["addresses"]:
+            if (address, length) not in had:
+                netlink.address(name, address, length)
+                netlink.route(name, address, 32, source=address, table=SHARED_TABLE)
+        for route in new["routes"]:
+            if tuple(route) not in routed:
+                netlink.route(name, *route)
+        for route in old["routes"]:
+            if tuple(route[:2]) not in kept:
+                netlink.route(name, *route, add=False)
+        for address, length in had - has:
+            # Routes with this source go with it.
+            netlink.route(name, address, 32, source=address, table=SHARED_TABLE, add=False)
+            netlink.address(name, address, length, add=False)

@@ -1,0 +1,1 @@
+"""Sockets of the host: listeners, control sockets and the peer UID check."""

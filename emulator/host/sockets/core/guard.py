@@ -1,0 +1,137 @@
+"""Decides whose connections and datagrams a server without credentials takes.
+
+On a machine that several people use, all of them can reach its loopback addresses.  Linux knows
+whose socket is at the other end, so only the server's owner and root are let in.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.net.wire.sock_diag import LISTEN
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
+
+ROOT: Final = 0
+# Only root binds ports below net.ipv4.ip_unprivileged_port_start.  A kernel's vxlan device has no
+# socket at the ports it sends from: its ``srcport`` must be in this range.
+FIRST_OPEN_PORT: Final = 1024
+# The first port of net.ipv4.ip_local_port_range.  Below are ports that people choose, and so the
+# same one at several addresses.
+FIRST_SENDING_PORT: Final = 32768
+# How long a source of datagrams is remembered.  When its socket is closed, its port could be taken
+# by somebody else; the look-up takes 30 microseconds.
+REMEMBER_S: Final = 2.0
+# Sources that are remembered; beyond it the oldest is forgotten.  In a cluster of 1000 nodes each
+# can hear all others from four ports.
+MAX_SOURCES: Final = 4096
+# Time between two log lines about the same user at the same server, and how many such pairs are
+# remembered: more users than a machine usually has.
+REPORT_INTERVAL_S: Final = 60.0
+MAX_REPORTED: Final = 256
+
+
+class Verdict(NamedTuple):
+    """``uid`` is the user at the other end; None if Linux does not know one any more."""
+
+    admitted: bool
+    uid: int | None = None
+    # Why a user's own socket is refused.
+    reason: str = ""
+
+
+def owner_of(record: SocketRecord | None, *, tells_closed: bool) -> int | None:
+    """The user whose socket it is.
+
+    A closed one has no inode.  Only if the kernel ``tells_closed`` ones' users, user 0 is root
+    then.
+    """
+    if record is None or (not record.inode and not record.uid and not tells_closed):
+        return None
+    return record.uid
+
+
+def judge_connection(
+    record: SocketRecord | None, client: Endpoint, server: Endpoint, owner: int, tells_closed: bool
+) -> Verdict:
+    """Decide on a connection from what Linux says of the client's socket.
+
+    Without a connected socket of these addresses, Linux finds one that listens at the client's.
+    """
+    if record is not None and (
+        record.state == LISTEN or record.local != client or record.remote != server
+    ):
+        record = None
+    uid = owner_of(record, tells_closed=tells_closed)
+    return Verdict(uid in (ROOT, owner), uid)
+
+
+def judge_server(record: SocketRecord | None, owner: int) -> Verdict:
+    """Decide on a server from what Linux says of its listening socket."""
+    if record is None or record.state != LISTEN:
+        return Verdict(False)
+    return Verdict(record.uid in (ROOT, owner), record.uid)
+
+
+def judge_sender(
+    record: SocketRecord | None, port: int, owner: int, *, is_node: bool, tells_closed: bool
+) -> Verdict:
+    """Decide on datagrams from ``port`` of an address where Linux finds the socket ``record``.
+
+    A socket can send with any address of its host, but only with its own port.  So somebody who has
+    the same port elsewhere could pass for the user of ``record``.  The servers of a cluster's nodes
+    never send to each other's from their well-known ports: ``is_node`` refuses these.
+    """
+    if port < FIRST_OPEN_PORT:
+        return Verdict(True, ROOT)
+    uid = owner_of(record, tells_closed=tells_closed)
+    if uid not in (ROOT, owner):
+        return Verdict(False, uid)
+    if is_node and port < FIRST_SENDING_PORT:
+        return Verdict(
+            False, uid, f"nodes do not send from port {port}, which other users can also bind"
+        )
+    return Verdict(True, uid)
+
+
+class Sources:
+    """Remembers for some seconds which sources of datagrams were let in."""
+
+    def __init__(self, limit: int = MAX_SOURCES) -> None:
+        self._limit = limit
+        # Source → whether it was let in, and until when this holds; the oldest first.
+        self._known: dict[tuple[str, int], tuple[bool, float]] = {}
+
+    def find(self, source: tuple[str, int], *, now: float) -> bool | None:
+        """Whether a source was let in; None: ask again."""
+        found = self._known.get(source)
+        return None if found is None or found[1] <= now else found[0]
+
+    def remember(self, source: tuple[str, int], admitted: bool, *, now: float) -> None:
+        """Keep a decision."""
+        self._known.pop(source, None)
+        if len(self._known) >= self._limit:
+            del self._known[next(iter(self._known))]
+        self._known[source] = admitted, now + REMEMBER_S
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+
+class Reports:
+    """Limits the log lines about users who are refused."""
+
+    def __init__(self) -> None:
+        # (server, user) → when it was reported, and how often it was refused since.
+        self._reported: dict[tuple[str, int | None], tuple[float, int]] = {}
+
+    def count(self, what: str, uid: int | None, *, now: float) -> int:
+        """Count a refusal; returns how many there were since the last line if one is due, or 0."""
+        key = what, uid
+        at, count = self._reported.pop(key, (now - REPORT_INTERVAL_S, 0))
+        is_due = now - at >= REPORT_INTERVAL_S
+        if len(self._reported) >= MAX_REPORTED:
+            del self._reported[next(iter(self._reported))]
+        self._reported[key] = (now, 0) if is_due else (at, count + 1)
+        return count + 1 if is_due else 0

@@ -1,0 +1,350 @@
+"""Keeps other users of the machine away from servers that have no credentials.
+
+``Guard.listen`` gives a listening socket that asyncio and aiohttp take as any other (``sock=``),
+``Guard.senders`` the same for a UDP socket.  Only what is bound to a loopback address is guarded:
+nobody can tell whose a connection from elsewhere is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import functools
+import logging
+import os
+import pwd
+import re
+import socket
+import sys
+import time
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.host.sockets.core.guard import (
+    MAX_REPORTED,
+    ROOT,
+    Reports,
+    Sources,
+    Verdict,
+    judge_connection,
+    judge_sender,
+    judge_server,
+)
+from podwire.emulator.net.wire.sock_diag import TCP, UDP, emit_query, parse_answer
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import Callable
+
+    from podwire.emulator.host.sockets.core.refusal import Refusal
+    from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
+
+    Address = tuple[str, int]
+
+_NETLINK_SOCK_DIAG: Final = 4
+# An answer about one socket has about 200 bytes.
+MAX_ANSWER: Final = 4096
+# From this version on the user of a closed socket is known; before, all are root's.
+_TELLS_CLOSED: Final = (6, 18)
+# Refused clients that are told why at the same time, and for how long each may take.
+MAX_REFUSED: Final = 32
+REFUSED_S: Final = 2.0
+
+
+class SocketOwners:
+    """Asks Linux whose a socket is; call ``check`` once before."""
+
+    def __init__(self) -> None:
+        release = re.match(r"(\d+)\.(\d+)", os.uname().release)
+        version = tuple(map(int, release.groups())) if release else (0, 0)
+        self.tells_closed = version >= _TELLS_CLOSED
+
+    def find(self, protocol: int, first: Endpoint, second: Endpoint) -> SocketRecord | None:
+        """See ``emit_query``; raises OSError or WireError."""
+        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
+        # Opened each time: it costs less than the answer, and no late one can be mistaken.
+        with socket.socket(socket.AF_NETLINK, kind, _NETLINK_SOCK_DIAG) as asking:
+            asking.send(emit_query(protocol, first, second))
+            # The kernel has answered before send returns.
+            return parse_answer(asking.recv(MAX_ANSWER))
+
+    def check(self) -> None:
+        """Raise OSError or WireError if this system does not find sockets that exist."""
+        if sys.platform != "linux":
+            raise OSError(errno.EOPNOTSUPP, "not Linux")
+        nobody = bytes(4), 0
+        for protocol, kind in ((TCP, socket.SOCK_STREAM), (UDP, socket.SOCK_DGRAM)):
+            with socket.socket(socket.AF_INET, kind) as probe:
+                probe.bind(("127.0.0.1", 0))
+                own = endpoint(probe.getsockname())
+                if protocol == TCP:
+                    probe.listen(1)
+                ends = (own, nobody) if protocol == TCP else (nobody, own)
+                if self.find(protocol, *ends) is None:
+                    raise OSError(errno.EOPNOTSUPP, "the kernel has no tcp_diag or udp_diag")
+
+
+def endpoint(address: tuple[Any, ...]) -> Endpoint:
+    """The packed form of a socket's address."""
+    host, port = str(address[0]), int(address[1])
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    return socket.inet_pton(family, host.partition("%")[0]), port
+
+
+def is_loopback(host: str) -> bool:
+    """True if only programs on this machine reach the address."""
+    return host.startswith("127.") or host == "::1"
+
+
+class Guard:
+    """Lets only the user of this process and root in, unless it ``is_open``.
+
+    ``option`` is the command that opens it, for messages.
+    """
+
+    def __init__(
+        self,
+        log: logging.Logger | None = None,
+        *,
+        is_open: bool = False,
+        option: str = "podwire up --open",
+    ) -> None:
+        self.log = log or logging.getLogger("podwire")
+        self.is_open = is_open
+        self._option = option
+        self._owners = SocketOwners()
+        self._is_checked = False
+        self._reports = Reports()
+        self._refused: set[asyncio.Task[Any]] = set()
+
+    def listen(
+        self, host: str, port: int, what: str, *, knows_users: Callable[[], bool] = lambda: False
+    ) -> GuardedSocket:
+        """Bind a TCP socket for ``create_server`` and the like, which then listen.
+
+        ``what`` names the server in messages.  While it ``knows_users`` by credentials, everybody
+        may connect.  Raises OSError.
+        """
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        found = GuardedSocket(family, socket.SOCK_STREAM)
+        try:
+            found.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            if family == socket.AF_INET6:
+                found.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            found.setblocking(False)
+            found.bind((host, port))
+        except OSError:
+            found.close()
+            raise
+        if is_loopback(host) and self._can_tell():
+            found.protect(self, what, knows_users)
+        return found
+
+    def senders(
+        self, host: str, port: int, what: str, is_node: Callable[[str], bool] = lambda host: False
+    ) -> Senders | None:
+        """The guard of a UDP socket at this address; None if everybody may send to it.
+
+        ``is_node`` tells the addresses of the cluster's nodes (``judge_sender``).
+        """
+        if not is_loopback(host) or not self._can_tell():
+            return None
+        return Senders(self, (host, port), what, is_node)
+
+    def _can_tell(self) -> bool:
+        """Whether to guard; says once if this system does not tell whose a socket is."""
+        if not self.is_open and not self._is_checked:
+            self._is_checked = True
+            try:
+                self._owners.check()
+            except (OSError, WireError) as error:
+                self.is_open = True
+                self.log.warning(
+                    "this system cannot identify the owner of a connection (%s): every user on "
+                    "the host can use the cluster's ports",
+                    error,
+                )
+        return not self.is_open
+
+    # -- decisions ---------------------------------------------------------------------------------
+
+    def judge(self, client: tuple[Any, ...], server: Endpoint) -> Verdict:
+        """Decide on an accepted connection."""
+        near = endpoint(client)
+        record = self._find(TCP, near, server)
+        return judge_connection(record, near, server, os.geteuid(), self._owners.tells_closed)
+
+    def judge_server(self, host: str, port: int) -> Verdict:
+        """Decide on a server at an address that is to be ours."""
+        if not is_loopback(host) or not self._can_tell():
+            return Verdict(True)
+        server = endpoint((host, port))
+        return judge_server(self._find(TCP, server, (bytes(len(server[0])), 0)), os.geteuid())
+
+    def judge_source(self, source: Address, server: Endpoint, *, is_node: bool) -> Verdict:
+        """Decide on datagrams from an address."""
+        return judge_sender(
+            self._find(UDP, server, endpoint(source)),
+            source[1],
+            os.geteuid(),
+            is_node=is_node,
+            tells_closed=self._owners.tells_closed,
+        )
+
+    def _find(self, protocol: int, first: Endpoint, second: Endpoint) -> SocketRecord | None:
+        try:
+            return self._owners.find(protocol, first, second)
+        except (OSError, WireError) as error:
+            # Such as too many open files, which a stranger can cause.
+            self.log.debug("guard: %s", error)
+            return None
+
+    # -- refusals ----------------------------------------------------------------------------------
+
+    def report(self, what: str, verdict: Verdict) -> str:
+        """Log a refusal, if it is time for a line; returns the text for the client."""
+        who = "a process that has exited" if verdict.uid is None else f"user {name_of(verdict.uid)}"
+        allowed = " and ".join(dict.fromkeys(map(name_of, (os.geteuid(), ROOT))))
+        text = f"{what} rejected {who}: only {allowed} may connect"
+        if verdict.reason:
+            text = f"{what} rejected {who}: {verdict.reason}"
+        text = f"{text}; '{self._option}' opens it to all users on the host"
+        count = self._reports.count(what, verdict.uid, now=time.monotonic())
+        if count:
+            self.log.warning("%s%s", text, f" ({count} times)" if count > 1 else "")
+        return text
+
+    def refuse(
+        self, connection: socket.socket, text: str, tls: ssl.SSLContext | None = None
+    ) -> None:
+        """Tell a client why, if its protocol can carry it, and close the connection."""
+        if len(self._refused) >= MAX_REFUSED:
+            connection.close()
+            return
+        # Most processes never refuse anybody, and so do not need the code.
+        from podwire.emulator.host.sockets.core.refusal import Refusal
+
+        task = asyncio.get_running_loop().create_task(
+            _explain(connection, Refusal(text), tls), name="guard.refuse"
+        )
+        self._refused.add(task)
+        task.add_done_callback(self._refused.discard)
+
+
+# For servers that ask for credentials themselves.
+FOR_ALL: Final = Guard(is_open=True)
+
+
+class GuardedSocket(socket.socket):
+    """A listening socket whose ``accept`` refuses connections of other users.
+
+    ``tls`` is needed to tell them why, if the server speaks TLS.
+    """
+
+    _guard: Guard | None = None
+    _what = ""
+    tls: ssl.SSLContext | None = None
+
+    def protect(self, guard: Guard, what: str, knows_users: Callable[[], bool]) -> None:
+        """Begin to ask ``guard``; see ``Guard.listen``."""
+        self._guard, self._what, self._knows_users = guard, what, knows_users
+        self._name = self.getsockname()
+
+    def accept(self) -> tuple[socket.socket, Any]:
+        """As of a socket; ConnectionAbortedError, which servers ignore, for one that is refused."""
+        connection, address = super().accept()
+        guard = self._guard
+        if guard is None or self._knows_users():
+            return connection, address
+        verdict = guard.judge(address, endpoint(self._name))
+        if verdict.admitted:
+            return connection, address
+        host, port = self._name[:2]
+        text = guard.report(f"{self._what} at {host}:{port}", verdict)
+        guard.refuse(connection, text, self.tls)
+        raise ConnectionAbortedError(errno.ECONNABORTED, text)
+
+
+class Senders:
+    """Whose datagrams a UDP socket takes; see ``Guard.senders``."""
+
+    def __init__(
+        self, guard: Guard, server: Address, what: str, is_node: Callable[[str], bool]
+    ) -> None:
+        self._guard = guard
+        self._server = endpoint(server)
+        self._what = f"{what} at {server[0]}:{server[1]}"
+        self._is_node = is_node
+        self._sources = Sources()
+        self.refused = 0
+
+    def admits(self, source: Address) -> bool:
+        """Whether to take a datagram from this address."""
+        now = time.monotonic()
+        admitted = self._sources.find(source, now=now)
+        if admitted is None:
+            verdict = self._guard.judge_source(
+                source, self._server, is_node=self._is_node(source[0])
+            )
+            admitted = verdict.admitted
+            self._sources.remember(source, admitted, now=now)
+            if not admitted:
+                self._guard.report(self._what, verdict)
+        self.refused += not admitted
+        return admitted
+
+
+class _Refused(asyncio.Protocol):
+    """A connection that only gets the reason."""
+
+    def __init__(self, refusal: Refusal) -> None:
+        self._refusal = refusal
+        self._transport: asyncio.Transport | None = None
+        self._is_answered = False
+        self.ended = asyncio.get_running_loop().create_future()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+
+    def data_received(self, data: bytes) -> None:
+        assert self._transport is not None
+        answer = self._refusal.receive(data)
+        self._transport.write(answer)
+        self._is_answered = self._is_answered or bool(answer)
+        if not self._refusal.is_done:
+            return
+        if not self._is_answered or not self._transport.can_write_eof():
+            self._transport.close()
+        elif answer:
+            # Go on reading: else closing could reset the connection before the answer arrives.
+            self._transport.write_eof()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.ended.set_result(None)
+
+
+async def _explain(connection: socket.socket, refusal: Refusal, tls: ssl.SSLContext | None) -> None:
+    transport: asyncio.BaseTransport | None = None
+    try:
+        async with asyncio.timeout(REFUSED_S):
+            connection.setblocking(False)
+            transport, protocol = await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: _Refused(refusal), connection, ssl=tls
+            )
+            await protocol.ended
+    except OSError:
+        return  # it did not wait for the answer
+    finally:
+        if transport is None:
+            connection.close()
+        else:
+            cast("asyncio.Transport", transport).abort()
+
+
+@functools.lru_cache(maxsize=MAX_REPORTED)  # a directory service may take its time
+def name_of(uid: int) -> str:
+    """A user's name, or the number if there is none."""
+    try:
+        return pwd.getpwuid(uid).pw_name
+    except KeyError:
+        return str(uid)

@@ -1,0 +1,46 @@
+"""Connects to our own servers only.
+
+While such a server is down, another user of the machine can take its address, and would get what
+clients send.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, TypeVar
+
+from podwire.emulator.host.sockets.guard import name_of
+
+if TYPE_CHECKING:
+    import ssl as ssl_module
+    from collections.abc import Callable
+
+    from podwire.emulator.host.sockets.guard import Guard
+
+    P = TypeVar("P", bound=asyncio.BaseProtocol)
+
+
+class OwnServers:
+    """The host's network, for clients that take one, such as ``EtcdClient``."""
+
+    def __init__(self, guard: Guard) -> None:
+        self._guard = guard
+
+    async def create_connection(
+        self,
+        factory: Callable[[], P],
+        host: str,
+        port: int,
+        *,
+        ssl: ssl_module.SSLContext | None = None,
+    ) -> tuple[asyncio.Transport, P]:
+        """As of an event loop; OSError if the server is another user's."""
+        loop = asyncio.get_running_loop()
+        transport, protocol = await loop.create_connection(factory, host, port, ssl=ssl)
+        verdict = self._guard.judge_server(host, port)
+        if not verdict.admitted:
+            transport.abort()
+            if verdict.uid is None:
+                raise OSError("the server has exited")
+            raise OSError(f"the address is now in use by user {name_of(verdict.uid)}")
+        return transport, protocol

@@ -1,0 +1,1 @@
+"""Kubernetes libraries: API machinery and the client."""

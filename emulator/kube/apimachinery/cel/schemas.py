@@ -1,0 +1,338 @@
+"""The rules of a custom resource's schema (``x-kubernetes-validations``).
+
+Source: k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel.
+"""
+
+from __future__ import annotations
+
+import base64
+import functools
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
+from podwire.emulator.kube.apimachinery.cel.types import DYN, STRING, Type
+from podwire.emulator.kube.apimachinery.cel.values import (
+    NOTHING,
+    CelError,
+    Optional,
+    TooMuchWorkError,
+    parse_duration,
+    parse_timestamp,
+)
+from podwire.emulator.kube.apimachinery.fielderrors import ErrorKind, FieldError
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.schemarules import RULES, children, has_rules
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+# Characters of a message that an expression makes (MaxEvaluatedMessageExpressionSizeBytes).
+MAX_MESSAGE: Final = 5 * 1024
+_SCALARS: Final = {"string": "string", "boolean": "bool", "integer": "int", "number": "double"}
+_FORMATS: Final[dict[str, tuple[str, Callable[[str], Any]]]] = {
+    "byte": ("bytes", base64.b64decode),
+    "duration": ("google.protobuf.Duration", parse_duration),
+    "date": ("google.protobuf.Timestamp", lambda text: parse_timestamp(f"{text}T00:00:00Z")),
+    "date-time": ("google.protobuf.Timestamp", parse_timestamp),
+}
+# What every object has; of the metadata, rules see only these two.
+_ENVELOPE: Final = {
+    "apiVersion": STRING,
+    "kind": STRING,
+    "metadata": Type("object", (), {"name": STRING, "generateName": STRING}),
+}
+
+
+def type_of(schema: Obj, *, is_root: bool = False) -> Type:
+    """The type of values of a schema."""
+    if schema.get("x-kubernetes-int-or-string"):
+        return DYN
+    match schema.get("type"):
+        case "array":
+            return Type("list", (type_of(schema.get("items") or {}),))
+        case "object":
+            others = schema.get("additionalProperties")
+            if isinstance(others, dict):
+                return Type("map", (STRING, type_of(others)))
+            fields = {
+                name: type_of(each) for name, each in (schema.get("properties") or {}).items()
+            }
+            if is_root or schema.get("x-kubernetes-embedded-resource"):
+                fields |= _ENVELOPE
+            return Type("object", (), fields)
+        case "string" if schema.get("format") in _FORMATS:
+            return Type(_FORMATS[schema["format"]][0])
+    return Type(_SCALARS.get(str(schema.get("type")), "dyn"))
+
+
+def converted(value: Any, schema: Obj) -> Any:
+    """A value as rules see it: texts of some formats are times, numbers are no integers."""
+    if isinstance(value, list):
+        inner = schema.get("items") or {}
+        return [converted(each, inner) for each in value]
+    if isinstance(value, dict):
+        known, others = schema.get("properties") or {}, schema.get("additionalProperties")
+        others = others if isinstance(others, dict) else {}
+        return {key: converted(each, known.get(key, others)) for key, each in value.items()}
+    if isinstance(value, str) and schema.get("format") in _FORMATS:
+        try:
+            return _FORMATS[schema["format"]][1](value)
+        except ValueError:
+            return value
+    if type(value) is int and schema.get("type") == "number":
+        return float(value)
+    return value
+
+
+class _Rule(NamedTuple):
+    """A compiled rule; ``message`` makes its text, if it has an expression for that."""
+
+    program: Program
+    message: Program | None
+    section: Obj
+
+    @property
+    def is_transition(self) -> bool:
+        """Whether it compares with the old value."""
+        return "oldSelf" in self.program.names
+
+    @property
+    def text(self) -> str:
+        """What it is called in errors."""
+        return str(self.section.get("message") or self.section.get("rule") or "").strip()
+
+
+def compile_rule(section: Obj, itself: Type) -> _Rule:
+    """ExpressionError, or ValueError for one of the wrong type."""
+    old = Type("optional_type", (itself,)) if section.get("optionalOldSelf") else itself
+    names = {"self": itself, "oldSelf": old}
+    program = Program(str(section.get("rule") or ""), names)
+    if program.result.name != "bool":
+        raise ValueError("cel expression must evaluate to a bool")
+    message = None
+    if section.get("messageExpression"):
+        try:
+            message = Program(str(section["messageExpression"]), names)
+        except ExpressionError as error:
+            raise ValueError(f"messageExpression compilation failed: {error}") from None
+        if message.result.name != "string":
+            raise ValueError("messageExpression must evaluate to a string")
+    return _Rule(program, message, section)
+
+
+class SchemaRules:
+    """The rules of one version of a custom resource, compiled when first needed."""
+
+    def __init__(self, schema: Obj) -> None:
+        self._schema = schema
+
+    @functools.cached_property
+    def _root(self) -> _Part:
+        return _Part(self._schema, is_root=True)
+
+    def validate(self, value: Obj, old: Obj | None, *, transitions: bool) -> list[FieldError]:
+        """What rules say of an object: those that compare it with the old one, or all others."""
+        out: list[FieldError] = []
+        try:
+            self._root.validate(value, old, "", Budget(), out, transitions=transitions)
+        except TooMuchWorkError:
+            text = (
+                "validation failed due to running out of cost budget, no further validation rules "
+                "will be run"
+            )
+            out.append(fe.invalid("<nil>", "object", text))
+        return out
+
+
+def _usable(section: Obj, itself: Type) -> _Rule | None:
+    """A compiled rule; None for one that is refused today but was stored by an earlier release."""
+    try:
+        return compile_rule(section, itself)
+    except (ExpressionError, ValueError):
+        return None
+
+
+class _Part:
+    """A part of a schema that has rules, itself or below."""
+
+    def __init__(self, schema: Obj, *, is_root: bool = False) -> None:
+        self.schema = schema
+        itself = type_of(schema, is_root=is_root) if schema.get(RULES) else DYN
+        self.rules = [rule for each in items(schema, RULES) if (rule := _usable(each, itself))]
+        self.parts = {
+            place.removeprefix("properties[").removesuffix("]")
+            if "[" in place
+            else f"*{place}": _Part(each)
+            for place, each in children(schema)
+            if has_rules(each)
+        }
+
+    def validate(
+        self,
+        value: Any,
+        old: Any,
+        path: str,
+        budget: Budget,
+        out: list[FieldError],
+        *,
+        transitions: bool,
+    ) -> None:
+        if value is None:
+            return
+        rules = [each for each in self.rules if each.is_transition == transitions]
+        if rules:
+            itself = converted(value, self.schema)
+            before = None if old is None else converted(old, self.schema)
+            for rule in rules:
+                self._ask(rule, itself, before, path, budget, out)
+        if isinstance(value, dict):
+            had = old if isinstance(old, dict) else {}
+            for key, each in value.items():
+                part = self.parts.get(key) or self.parts.get("*additionalProperties")
+                if part is not None:
+                    where = f"{path}.{key}" if path else key
+                    part.validate(each, had.get(key), where, budget, out, transitions=transitions)
+        elif isinstance(value, list) and (part := self.parts.get("*items")):
+            olds = self._by_keys(old)
+            for i, each in enumerate(value):
+                before = olds.get(self._keys(each)) if olds else None
+                part.validate(each, before, f"{path}[{i}]", budget, out, transitions=transitions)
+
+    def _by_keys(self, old: Any) -> dict[str, Any]:
+        """Old members of a list whose members have keys; those of others cannot be told apart."""
+        if self.schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
+            return {}
+        return {self._keys(each): each for each in old}
+
+    def _keys(self, member: Any) -> str:
+        names = items(self.schema, "x-kubernetes-list-map-keys")
+        return repr([member.get(name) for name in names]) if isinstance(member, dict) else ""
+
+    def _ask(
+        self,
+        rule: _Rule,
+        itself: Any,
+        before: Any,
+        path: str,
+        budget: Budget,
+        out: list[FieldError],
+    ) -> None:
+        section, kind = rule.section, str(self.schema.get("type") or "")
+        optional = bool(section.get("optionalOldSelf"))
+        if rule.is_transition and before is None and not optional:
+            return
+        if optional:
+            before = NOTHING if before is None else Optional(True, before)
+        names = {"self": itself, "oldSelf": before}
+        where = path or "<nil>"
+        try:
+            if rule.program.evaluate(names, budget) is True:
+                return
+        except CelError as error:
+            text = f"{error} evaluating rule: {rule.text}"
+            if str(error) == "no such overload":
+                text = (
+                    f"'{error}': call arguments did not match a supported operator, function or "
+                    f"macro signature for rule: {rule.text}"
+                )
+            out.append(fe.invalid(where, kind, text))
+            return
+        text = rule.text if section.get("message") else f"failed rule: {rule.text}"
+        text = _message(rule, names, budget) or text
+        extra = str(section.get("fieldPath") or "")
+        where = f"{path}{extra}".lstrip(".") or "<nil>" if extra else where
+        out.append(_error(str(section.get("reason") or ""), where, kind, text))
+
+
+def _message(rule: _Rule, names: Obj, budget: Budget) -> str:
+    """The text of the rule's expression for it, "" without a usable one."""
+    if rule.message is None:
+        return ""
+    try:
+        text = str(rule.message.evaluate(names, budget)).strip()
+    except CelError:
+        return ""
+    return "" if "\n" in text or len(text) > MAX_MESSAGE else text
+
+
+def _error(reason: str, where: str, kind: str, text: str) -> FieldError:
+    match reason:
+        case "FieldValueForbidden":
+            return fe.forbidden(where, text)
+        case "FieldValueRequired":
+            return fe.required(where, text)
+        case "FieldValueDuplicate":
+            return FieldError(where, ErrorKind.DUPLICATE, kind, "")
+    return fe.invalid(where, kind, text)
+
+
+def problems(schema: Obj, path: str, *, is_root: bool = True, within: str = "") -> list[FieldError]:
+    """What is wrong with a definition's rules; ``within`` is a list whose members have no keys."""
+    out: list[FieldError] = []
+    for i, section in enumerate(items(schema, RULES)):
+        where = f"{path}.{RULES}[{i}]"
+        wrong = _wrong_texts(section, where)
+        out += wrong or _wrong_rule(section, type_of(schema, is_root=is_root), where, within)
+    for place, each in children(schema):
+        keyless = place == "items" and schema.get("x-kubernetes-list-type") != "map"
+        inner = f"{path}.{place}"
+        out += problems(each, inner, is_root=False, within=inner if keyless else within)
+    return out
+
+
+def _wrong_texts(section: Obj, where: str) -> list[FieldError]:
+    rule, message = str(section.get("rule") or "").strip(), section.get("message")
+    out: list[FieldError] = []
+    if not rule:
+        out.append(fe.required(f"{where}.rule", "rule is not specified"))
+    elif message and not message.strip():
+        text = "message must be non-empty if specified"
+        out.append(fe.invalid(f"{where}.message", message, text))
+    elif message and "\n" in message.strip():
+        out.append(fe.invalid(f"{where}.message", message, "message must not contain line breaks"))
+    elif "\n" in rule and not message:
+        text = "message must be specified if rule contains line breaks"
+        out.append(fe.required(f"{where}.message", text))
+    reason = section.get("reason")
+    known = tuple(f"FieldValue{each}" for each in ("Duplicate", "Forbidden", "Invalid", "Required"))
+    if reason is not None and reason not in known:
+        out.append(fe.not_supported(f"{where}.reason", reason, known))
+    return out
+
+
+def _wrong_rule(section: Obj, itself: Type, where: str, within: str) -> list[FieldError]:
+    shown = fe.Text(_in_go(section))
+    try:
+        rule = compile_rule(section, itself)
+    except ExpressionError as error:
+        return [fe.invalid(f"{where}.rule", shown, f"compilation failed: {error}")]
+    except ValueError as error:
+        key = "messageExpression" if str(error).startswith("message") else "rule"
+        return [fe.invalid(f"{where}.{key}", shown, str(error))]
+    if rule.is_transition and within:
+        text = f"oldSelf cannot be used on the uncorrelatable portion of the schema within {within}"
+        return [fe.invalid(f"{where}.rule", section["rule"], text)]
+    if section.get("optionalOldSelf") is not None and not rule.is_transition:
+        text = "may not be set if oldSelf is not used in rule"
+        return [fe.invalid(f"{where}.optionalOldSelf", section["optionalOldSelf"], text)]
+    return []
+
+
+def _in_go(section: Obj) -> str:
+    """``%#v`` of the rule."""
+    from podwire.emulator.kube.apimachinery.gotext import quote
+
+    texts = [
+        f"{name}:{quote(str(section.get(key) or ''))}"
+        for name, key in (
+            ("Rule", "rule"), ("Message", "message"), ("MessageExpression", "messageExpression"),
+        )
+    ]  # fmt: skip
+    texts.append("Reason:(*apiextensions.FieldValueErrorReason)(nil)")
+    texts.append(f"FieldPath:{quote(str(section.get('fieldPath') or ''))}")
+    texts.append("OptionalOldSelf:(*bool)(nil)")
+    return f"apiextensions.ValidationRule{{{', '.join(texts)}}}"

@@ -1,0 +1,133 @@
+"""IP addresses and CIDRs in objects (apimachinery/pkg/util/validation/ip.go).
+
+Fields that are older than 1.33 also accept ambiguous forms: leading zeros, which
+are read as decimal, and IPv4 addresses mapped into IPv6.  Newer fields want the canonical form.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.gotext import quote
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+Address = ipaddress.IPv4Address | ipaddress.IPv6Address
+Network = ipaddress.IPv4Network | ipaddress.IPv6Network
+
+_LEADING_ZEROS: Final = r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])"
+# The length of the prefix that maps IPv4 into IPv6.
+_MAPPED_BITS: Final = 96
+
+
+def _parse(text: str) -> Address | None:
+    if "%" in text:  # unlike Go, Python accepts a zone
+        return None
+    try:
+        return ipaddress.ip_address(re.sub(_LEADING_ZEROS, "", text))
+    except ValueError:
+        return None
+
+
+def _unmapped(ip: Address) -> Address:
+    return (ip.ipv4_mapped or ip) if isinstance(ip, ipaddress.IPv6Address) else ip
+
+
+def parse_address(text: Any) -> Address | None:
+    """An address in any form that upstream reads, or None."""
+    ip = _parse(str(text or ""))
+    return None if ip is None else _unmapped(ip)
+
+
+def parse_network(text: Any) -> Network | None:
+    """A CIDR in any form that upstream reads, without its host bits, or None."""
+    address, _, length = str(text or "").partition("/")
+    ip, digits = _parse(address), length.lstrip("0")
+    if ip is None or not (length.isascii() and length.isdigit()) or len(digits) > 3:
+        return None
+    bits = int(digits or 0)
+    if bits > ip.max_prefixlen:
+        return None
+    if _unmapped(ip) is not ip and bits >= _MAPPED_BITS:
+        ip, bits = _unmapped(ip), bits - _MAPPED_BITS
+    return ipaddress.ip_network((ip, bits), strict=False)
+
+
+def unambiguous(text: str) -> str:
+    """An address or CIDR without leading zeros or a mapping into IPv6; other text is unchanged.
+
+    Upstream stores the text as it is, and each reader takes it to mean this.
+    """
+    address, slash, length = text.strip().partition("/")
+    ip, network = parse_address(address), parse_network(text.strip())
+    if ip is None or (slash and network is None):
+        return text
+    if network is not None:
+        if network.version != ip.version:
+            return str(network)
+        length = str(network.prefixlen)
+    return text.replace(text.strip(), f"{ip if ip.version == 4 else address}{slash}{length}")
+
+
+def disambiguate(holder: Obj, *keys: str) -> None:
+    """Apply ``unambiguous`` in place to fields that have a text or a list of texts."""
+    for key in keys:
+        if value := holder.get(key):
+            is_list = isinstance(value, list)
+            holder[key] = [unambiguous(each) for each in value] if is_list else unambiguous(value)
+
+
+def validate_ip(text: Any, where: str) -> list[FieldError]:
+    """An address in any form."""
+    return [] if parse_address(text) else [fe.invalid(where, text or "", fe.NOT_AN_IP)]
+
+
+def validate_cidr(text: Any, where: str) -> list[FieldError]:
+    """A CIDR in any form."""
+    return [] if parse_network(text) else [fe.invalid(where, text or "", fe.NOT_A_CIDR)]
+
+
+def canonical_ip(text: str) -> list[str]:
+    """What is wrong with an address that must be in canonical form."""
+    ip = parse_address(text)
+    if ip is None:
+        return [fe.NOT_AN_IP]
+    return [] if str(ip) == text else [f"must be in canonical form ({quote(str(ip))})"]
+
+
+def canonical_cidr(text: str) -> list[str]:
+    """What is wrong with a CIDR that must be in canonical form."""
+    network = parse_network(text)
+    if network is None:
+        return [fe.NOT_A_CIDR]
+    if parse_address(text.partition("/")[0]) != network.network_address:
+        return ["must not have bits set beyond the prefix length"]
+    return [] if str(network) == text else [f"must be in canonical form ({quote(str(network))})"]
+
+
+def validate_reachable_ip(text: Any, where: str) -> list[FieldError]:
+    """An address of another machine or a pod: none that means something else on every node."""
+    ip = parse_address(text)
+    if ip is None:
+        return [fe.invalid(where, text or "", fe.NOT_AN_IP)]
+    link = "link-local multicast range (224.0.0.0/24, ff02::/10)"
+    for is_wrong, why in (
+        (ip.is_unspecified, f"may not be unspecified ({ip})"),
+        (ip.is_loopback, "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
+        (ip.is_link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)"),
+        (_is_link_multicast(ip), f"may not be in the {link}"),
+    ):
+        if is_wrong:
+            return [fe.invalid(where, text, why)]
+    return []
+
+
+def _is_link_multicast(ip: Address) -> bool:
+    if ip.version == 4:
+        return ip.packed[:3] == b"\xe0\0\0"
+    return ip.is_multicast and ip.packed[1] & 0x0F == 2

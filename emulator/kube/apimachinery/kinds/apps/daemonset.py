@@ -1,0 +1,148 @@
+"""DaemonSet: a pod on every node (pkg/registry/apps/daemonset)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import (
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    NAME,
+    SELECTOR,
+    Column,
+    Printer,
+    age_of,
+    containers_and_images,
+    number,
+    number_at,
+)
+from podwire.emulator.kube.apimachinery.kinds.amounts import (
+    check_count_or_share,
+    check_share,
+    count_or_share,
+)
+from podwire.emulator.kube.apimachinery.kinds.labelselector import (
+    IMMUTABLE_SELECTOR,
+    validate_own_selector,
+)
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.workload import (
+    set_template_defaults,
+    validate_not_negative,
+    validate_selected_template,
+)
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+_STRATEGIES: Final = ("RollingUpdate", "OnDelete")
+
+
+def _set_defaults(obj: Obj) -> None:
+    spec = sub(obj, "spec")
+    set_template_defaults(spec)
+    strategy = sub(spec, "updateStrategy")
+    if not strategy.get("type"):
+        strategy["type"] = "RollingUpdate"
+    if strategy["type"] == "RollingUpdate":
+        rolling = sub(strategy, "rollingUpdate")
+        set_default(rolling, "maxUnavailable", 1)
+        set_default(rolling, "maxSurge", 0)
+    set_default(spec, "revisionHistoryLimit", 10)
+
+
+def _prepare_for_create(obj: Obj) -> None:
+    annotations = sub(sub(obj, "metadata"), "annotations")
+    annotations["deprecated.daemonset.template.generation"] = "1"
+    obj["status"] = {
+        "currentNumberScheduled": 0,
+        "desiredNumberScheduled": 0,
+        "numberMisscheduled": 0,
+        "numberReady": 0,
+    }
+
+
+def _validate_strategy(strategy: Obj) -> list[FieldError]:
+    kind, rolling = strategy.get("type"), strategy.get("rollingUpdate") or {}
+    if kind not in _STRATEGIES:
+        return [fe.not_supported("spec.updateStrategy.type", kind, _STRATEGIES)]
+    if kind == "OnDelete":
+        return []
+    where, out = "spec.updateStrategy.rollingUpdate", []
+    for key in ("maxUnavailable", "maxSurge"):
+        value = rolling.get(key)
+        out += check_count_or_share(value, f"{where}.{key}") + check_share(value, f"{where}.{key}")
+    away, more = count_or_share(rolling.get("maxUnavailable")), rolling.get("maxSurge")
+    if away and count_or_share(more):
+        text = "may not be set when maxUnavailable is non-zero"
+        out.append(fe.invalid(f"{where}.maxSurge", more, text))
+    elif not away and not count_or_share(more):
+        out.append(fe.required(f"{where}.maxUnavailable", "cannot be 0 when maxSurge is 0"))
+    return out
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    spec = obj.get("spec") or {}
+    return [
+        *validate_own_selector(spec, "daemonset"),
+        *validate_selected_template(spec, "DaemonSet"),
+        *_validate_strategy(spec.get("updateStrategy") or {}),
+        *validate_not_negative(spec, "minReadySeconds", "revisionHistoryLimit"),
+    ]
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [
+        name_of(obj),
+        number_at(obj, "status", "desiredNumberScheduled"),
+        number_at(obj, "status", "currentNumberScheduled"),
+        number_at(obj, "status", "numberReady"),
+        number_at(obj, "status", "updatedNumberScheduled"),
+        number_at(obj, "status", "numberAvailable"),
+        format_labels(dig(obj, "spec", "template", "spec", "nodeSelector")),
+        age_of(obj, now),
+        *containers_and_images(obj),
+        format_label_selector(dig(obj, "spec", "selector")),
+    ]
+
+
+KIND: Final = ResourceType(
+    group="apps",
+    version="v1",
+    kind="DaemonSet",
+    plural="daemonsets",
+    short_names=("ds",),
+    categories=ALL,
+    subresources=(STATUS,),
+    schema="apps.v1.DaemonSet",
+    printer=Printer(
+        (
+            NAME,
+            number("Desired", "The number of nodes that should be running the daemon pod."),
+            number("Current", "The number of nodes that are running at least 1 daemon pod."),
+            number("Ready", "Nodes that should be running the pod and have it ready."),
+            number("Up-to-date", "The number of nodes running the updated daemon pod."),
+            number("Available", "Nodes that have the daemon pod available."),
+            Column("Node Selector", "Selector which must match a node's labels."),
+            AGE,
+            CONTAINERS,
+            IMAGES,
+            SELECTOR,
+        ),
+        _row,
+    ),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        prepare_for_create=_prepare_for_create,
+        validate=_validate,
+        advise=advise_template,
+        immutable=(IMMUTABLE_SELECTOR,),
+        has_generation=True,
+    ),
+)

@@ -1,0 +1,150 @@
+"""Deployment (pkg/registry/apps/deployment)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import (
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    NAME,
+    SELECTOR,
+    Column,
+    Printer,
+    age_of,
+    containers_and_images,
+    number_at,
+)
+from podwire.emulator.kube.apimachinery.kinds.amounts import (
+    check_count_or_share,
+    check_share,
+    count_or_share,
+)
+from podwire.emulator.kube.apimachinery.kinds.labelselector import (
+    IMMUTABLE_SELECTOR,
+    validate_own_selector,
+)
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.workload import (
+    set_template_defaults,
+    validate_not_negative,
+    validate_selected_template,
+)
+from podwire.emulator.kube.apimachinery.labels import format_label_selector
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _set_defaults(obj: Obj) -> None:
+    spec = sub(obj, "spec")
+    set_template_defaults(spec)
+    set_default(spec, "replicas", 1)
+    strategy = sub(spec, "strategy")
+    if not strategy.get("type"):
+        strategy["type"] = "RollingUpdate"
+    if strategy["type"] == "RollingUpdate":
+        rolling = sub(strategy, "rollingUpdate")
+        set_default(rolling, "maxUnavailable", "25%")
+        set_default(rolling, "maxSurge", "25%")
+    set_default(spec, "revisionHistoryLimit", 10)
+    set_default(spec, "progressDeadlineSeconds", 600)
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    spec = obj.get("spec") or {}
+    out = validate_not_negative(spec, "replicas")
+    out += validate_own_selector(spec, "deployment")
+    out += validate_selected_template(spec)
+    out += _validate_strategy(spec)
+    out += validate_not_negative(spec, "minReadySeconds", "revisionHistoryLimit")
+    deadline = spec.get("progressDeadlineSeconds")
+    if isinstance(deadline, int):
+        out += validate_not_negative(spec, "progressDeadlineSeconds")
+        if deadline <= (spec.get("minReadySeconds") or 0):
+            out.append(
+                fe.invalid(
+                    "spec.progressDeadlineSeconds", deadline, "must be greater than minReadySeconds"
+                )
+            )
+    return out
+
+
+def _validate_strategy(spec: Obj) -> list[FieldError]:
+    strategy = spec.get("strategy") or {}
+    kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
+    if kind == "Recreate":
+        if rolling is not None:
+            return [
+                fe.forbidden(
+                    "spec.strategy.rollingUpdate",
+                    "may not be specified when strategy `type` is 'Recreate'",
+                )
+            ]
+        return []
+    if kind != "RollingUpdate":
+        return [fe.not_supported("spec.strategy.type", kind, ("Recreate", "RollingUpdate"))]
+    out: list[FieldError] = []
+    for name in ("maxUnavailable", "maxSurge"):
+        out += check_count_or_share(dig(rolling, name), f"spec.strategy.rollingUpdate.{name}")
+    where = "spec.strategy.rollingUpdate.maxUnavailable"
+    out += check_share(dig(rolling, "maxUnavailable"), where)
+    if (
+        not out
+        and not count_or_share(dig(rolling, "maxUnavailable"))
+        and not count_or_share(dig(rolling, "maxSurge"))
+    ):
+        out.append(
+            fe.invalid(where, dig(rolling, "maxUnavailable"), "may not be 0 when `maxSurge` is 0")
+        )
+    return out
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [
+        name_of(obj),
+        f"{number_at(obj, 'status', 'readyReplicas')}/{number_at(obj, 'spec', 'replicas')}",
+        number_at(obj, "status", "updatedReplicas"),
+        number_at(obj, "status", "availableReplicas"),
+        age_of(obj, now),
+        *containers_and_images(obj),
+        format_label_selector(dig(obj, "spec", "selector")),
+    ]
+
+
+KIND: Final = ResourceType(
+    group="apps",
+    version="v1",
+    kind="Deployment",
+    plural="deployments",
+    short_names=("deploy",),
+    categories=ALL,
+    subresources=(SCALE, STATUS),
+    schema="apps.v1.Deployment",
+    printer=Printer(
+        (
+            NAME,
+            Column("Ready", "Number of the pod with ready state"),
+            Column("Up-to-date", "Number of pods with the desired template spec."),
+            Column("Available", "Number of available pods (ready for at least minReadySeconds)."),
+            AGE,
+            CONTAINERS,
+            IMAGES,
+            SELECTOR,
+        ),
+        _row,
+    ),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        validate=_validate,
+        advise=advise_template,
+        immutable=(IMMUTABLE_SELECTOR,),
+        has_generation=True,
+        status_metadata=("annotations",),
+    ),
+)

@@ -1,0 +1,68 @@
+"""ReplicaSet (pkg/registry/apps/replicaset)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery.columns import Printer
+from podwire.emulator.kube.apimachinery.kinds.labelselector import (
+    IMMUTABLE_SELECTOR,
+    validate_own_selector,
+)
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.workload import (
+    REPLICA_COLUMNS,
+    have_no_replicas,
+    replica_cells,
+    set_template_defaults,
+    validate_not_negative,
+    validate_selected_template,
+)
+from podwire.emulator.kube.apimachinery.labels import format_label_selector
+from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
+from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _set_defaults(obj: Obj) -> None:
+    spec = sub(obj, "spec")
+    set_template_defaults(spec)
+    set_default(spec, "replicas", 1)
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    spec = obj.get("spec") or {}
+    return [
+        *validate_not_negative(spec, "replicas", "minReadySeconds"),
+        *validate_own_selector(spec, "deployment"),
+        *validate_selected_template(spec),
+    ]
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [*replica_cells(obj, now), format_label_selector(dig(obj, "spec", "selector"))]
+
+
+KIND: Final = ResourceType(
+    group="apps",
+    version="v1",
+    kind="ReplicaSet",
+    plural="replicasets",
+    short_names=("rs",),
+    categories=ALL,
+    subresources=(SCALE, STATUS),
+    schema="apps.v1.ReplicaSet",
+    printer=Printer(REPLICA_COLUMNS, _row),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        prepare_for_create=have_no_replicas,
+        validate=_validate,
+        advise=advise_template,
+        immutable=(IMMUTABLE_SELECTOR,),
+        has_generation=True,
+        selectable_fields=lambda obj: {"status.replicas": dig(obj, "status", "replicas") or 0},
+    ),
+)

@@ -1,0 +1,27 @@
+"""SelfSubjectReview: Who am I?"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.resources import CREATE_ONLY, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import User
+
+
+def _review(_: Obj, user: User) -> Obj:
+    return {"userInfo": {"username": user.name, "groups": list(user.groups)}}
+
+
+KIND: Final = ResourceType(
+    group="authentication.k8s.io",
+    version="v1",
+    kind="SelfSubjectReview",
+    plural="selfsubjectreviews",
+    namespaced=False,
+    verbs=CREATE_ONLY,
+    schema="authentication.v1.SelfSubjectReview",
+    strategy=Strategy(review=_review),
+)

@@ -1,0 +1,28 @@
+"""TokenReview: Whose token is this?"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.resources import CREATE_ONLY, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import User
+
+
+def _review(_: Obj, __: User) -> Obj:
+    """The API server has the tokens: it puts an answer of its own in this place."""
+    return {"user": {}, "error": "there are no tokens"}
+
+
+KIND: Final = ResourceType(
+    group="authentication.k8s.io",
+    version="v1",
+    kind="TokenReview",
+    plural="tokenreviews",
+    namespaced=False,
+    verbs=CREATE_ONLY,
+    schema="authentication.v1.TokenReview",
+    strategy=Strategy(review=_review),
+)

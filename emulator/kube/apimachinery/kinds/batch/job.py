@@ -1,0 +1,234 @@
+"""Job: pods that run to their end (pkg/registry/batch/job)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import (
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    NAME,
+    SELECTOR,
+    Column,
+    Printer,
+    age_of,
+    containers_and_images,
+    is_true,
+    number_at,
+)
+from podwire.emulator.kube.apimachinery.gotext import label_selector, string_map
+from podwire.emulator.kube.apimachinery.kinds.batch.jobspec import validate_job_spec
+from podwire.emulator.kube.apimachinery.kinds.labelselector import (
+    IMMUTABLE_SELECTOR,
+    validate_label_selector,
+)
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.workload import (
+    set_template_defaults,
+    validate_template_labels,
+)
+from podwire.emulator.kube.apimachinery.labels import (
+    SelectorError,
+    format_label_selector,
+    from_label_selector,
+)
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, set_default, sub
+from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy
+from podwire.emulator.kube.apimachinery.times import human_duration, parse_rfc3339
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+_MAX_INT32: Final = 2**31 - 1
+# What Go prints of these is long, and says little.
+_SHORT: Final = {
+    "template": fe.Text("core.PodTemplateSpec{...}"),
+    "podFailurePolicy": fe.Text("core.PodFailurePolicy{...}"),
+    "successPolicy": fe.Text("core.SuccessPolicy{...}"),
+}
+_CONTROLLER_UID: Final = "batch.kubernetes.io/controller-uid"
+
+
+def _set_defaults(obj: Obj) -> None:
+    spec = sub(obj, "spec")
+    if spec.get("completions") is None and spec.get("parallelism") is None:
+        spec["completions"] = 1
+    set_default(spec, "parallelism", 1)
+    set_default(spec, "backoffLimit", 6 if spec.get("backoffLimitPerIndex") is None else _MAX_INT32)
+    set_default(spec, "completionMode", "NonIndexed")
+    set_default(spec, "suspend", False)
+    policy = spec.get("podFailurePolicy")
+    replacement = "TerminatingOrFailed" if policy is None else "Failed"
+    set_default(spec, "podReplacementPolicy", replacement)
+    for rule in items(policy or {}, "rules"):
+        for pattern in items(rule, "onPodConditions"):
+            set_default(pattern, "status", "True")
+    set_template_defaults(spec)
+
+
+def _prepare_for_create(obj: Obj) -> None:
+    """Generate the selector and the labels that it selects; what the client has set stays."""
+    obj["status"] = {}
+    spec = obj["spec"]
+    if spec.get("manualSelector"):
+        return
+    generated = _generated_labels(obj)
+    labels = sub(sub(sub(spec, "template"), "metadata"), "labels")
+    for key, value in generated.items():
+        labels.setdefault(key, value)
+    selected = sub(sub(spec, "selector"), "matchLabels")
+    selected.setdefault(_CONTROLLER_UID, generated[_CONTROLLER_UID])
+
+
+def _generated_labels(obj: Obj) -> dict[str, str]:
+    """The labels of a Job's pods, unless it has ``manualSelector``."""
+    uid, name = obj["metadata"]["uid"], name_of(obj)
+    return {
+        "controller-uid": uid,
+        "job-name": name,
+        _CONTROLLER_UID: uid,
+        "batch.kubernetes.io/job-name": name,
+    }
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    spec = obj.get("spec") or {}
+    out: list[FieldError] = []
+    # Jobs that earlier versions of Podwire stored may have other selectors.
+    if not spec.get("manualSelector") and "resourceVersion" not in obj["metadata"]:
+        out += _validate_generated(obj)
+    out += validate_job_spec(spec)
+    selector = spec.get("selector")
+    if selector is None:
+        out.append(fe.required("spec.selector"))
+    elif wrong := validate_label_selector(selector, "spec.selector"):
+        return out + wrong
+    return out + validate_template_labels(spec)
+
+
+def _validate_generated(obj: Obj) -> list[FieldError]:
+    """Labels and selector of a client that conflict with the generated ones.
+
+    That is so for a manifest made by ``kubectl get -o yaml`` of another Job.
+    """
+    out: list[FieldError] = []
+    generated = _generated_labels(obj)
+    labels = dig(obj, "spec", "template", "metadata", "labels")
+    for key, value in generated.items():
+        if labels[key] != value:
+            where = f"spec.template.metadata.labels[{key}]"
+            out.append(fe.invalid(where, fe.Text(string_map(labels)), f"must be '{value}'"))
+    selector = dig(obj, "spec", "selector")
+    try:
+        selects = from_label_selector(selector)
+    except SelectorError:  # reported by validate_label_selector
+        return out
+    if selects is not None and not selects.matches(generated):
+        text = "`selector` not auto-generated"
+        out.append(fe.invalid("spec.selector", fe.Text(label_selector(selector)), text))
+    return out
+
+
+def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+    """What a Job has been started with stays."""
+    spec, before = new.get("spec") or {}, old.get("spec") or {}
+    fields = ["template", "completionMode", "podFailurePolicy", "backoffLimitPerIndex"]
+    fields.append("successPolicy")
+    both = spec.get("completions"), spec.get("parallelism")
+    if spec.get("completionMode") != "Indexed" or both[0] != both[1] or both[0] is None:
+        fields.append("completions")
+    out = []
+    for field in fields:
+        value, was = spec.get(field), before.get(field)
+        if field == "template" and before.get("suspend") and not dig(old, "status", "startTime"):
+            value, was = _without_placement(value), _without_placement(was)
+        if value != was:
+            out.append(fe.invalid(f"spec.{field}", _SHORT.get(field, value), fe.IMMUTABLE))
+    return out
+
+
+def _without_placement(template: Any) -> Any:
+    """A template without what a suspended Job may change before its start."""
+    spec = {**(dig(template, "spec") or {})}
+    for field in ("nodeSelector", "tolerations", "schedulingGates"):
+        spec.pop(field, None)
+    affinity = {k: v for k, v in (spec.pop("affinity", None) or {}).items() if k != "nodeAffinity"}
+    return spec | ({"affinity": affinity} if affinity else {})
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    done, wanted = number_at(obj, "status", "succeeded"), dig(obj, "spec", "completions")
+    if wanted is None:
+        parallel = number_at(obj, "spec", "parallelism")
+        completions = f"{done}/1 of {parallel}" if parallel > 1 else f"{done}/1"
+    else:
+        completions = f"{done}/{wanted}"
+    times = obj.get("status") or {}
+    return [
+        name_of(obj),
+        _status(obj),
+        completions,
+        _duration(times.get("startTime"), times.get("completionTime"), now),
+        age_of(obj, now),
+        *containers_and_images(obj),
+        format_label_selector(dig(obj, "spec", "selector")),
+    ]
+
+
+def _status(obj: Obj) -> str:
+    for condition in ("Complete", "Failed"):
+        if is_true(obj, condition):
+            return condition
+    if dig(obj, "metadata", "deletionTimestamp"):
+        return "Terminating"
+    for condition in ("Suspended", "FailureTarget", "SuccessCriteriaMet"):
+        if is_true(obj, condition):
+            return condition
+    return "Running"
+
+
+def _duration(start: Any, end: Any, now: float) -> str:
+    """Time from ``start`` to ``end`` (now where ``end`` is not known yet), "" before the start."""
+    begun = parse_rfc3339(start)
+    if begun is None:
+        return ""
+    done = parse_rfc3339(end)
+    return human_duration((now if done is None else done) - begun)
+
+
+KIND: Final = ResourceType(
+    group="batch",
+    version="v1",
+    kind="Job",
+    plural="jobs",
+    categories=ALL,
+    subresources=(STATUS,),
+    schema="batch.v1.Job",
+    printer=Printer(
+        (
+            NAME,
+            Column("Status", "Status of the job."),
+            Column("Completions", "The desired number of successfully finished pods."),
+            Column("Duration", "Time required to complete the job."),
+            AGE,
+            CONTAINERS,
+            IMAGES,
+            SELECTOR,
+        ),
+        _row,
+    ),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        prepare_for_create=_prepare_for_create,
+        validate=_validate,
+        advise=advise_template,
+        validate_update=_validate_update,
+        immutable=(IMMUTABLE_SELECTOR,),
+        has_generation=True,
+        selectable_fields=lambda obj: {"status.successful": dig(obj, "status", "succeeded") or 0},
+    ),
+)

@@ -1,0 +1,33 @@
+"""ConfigMap: settings that pods read (pkg/registry/core/configmap)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.kinds.core.configdata import (
+    validate_data,
+    validate_data_update,
+)
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    count = len(obj.get("data") or {}) + len(obj.get("binaryData") or {})
+    return [name_of(obj), count, age_of(obj, now)]
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="ConfigMap",
+    plural="configmaps",
+    short_names=("cm",),
+    schema="core.v1.ConfigMap",
+    printer=Printer((NAME, Column("Data", "Number of keys."), AGE), _row),
+    strategy=Strategy(validate=validate_data, validate_update=validate_data_update),
+)

@@ -1,0 +1,33 @@
+"""LimitRange: bounds and defaults of what pods ask for (pkg/registry/core/limitrange)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.columns import NAME_AND_CREATION
+from podwire.emulator.kube.apimachinery.kinds.core.limitvalidation import validate_limits
+from podwire.emulator.kube.apimachinery.limitranger import complete
+from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _set_defaults(obj: Obj) -> None:
+    for item in items(obj, "spec", "limits"):
+        complete(item)
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="LimitRange",
+    plural="limitranges",
+    short_names=("limits",),
+    schema="core.v1.LimitRange",
+    printer=NAME_AND_CREATION,
+    strategy=Strategy(
+        set_defaults=_set_defaults, validate=validate_limits, allow_create_on_update=True
+    ),
+)

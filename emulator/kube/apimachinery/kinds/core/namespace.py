@@ -1,0 +1,61 @@
+"""Namespace (pkg/registry/core/namespace)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.names import dns1123_label
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, Subresource
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _set_defaults(obj: Obj) -> None:
+    meta = sub(obj, "metadata")
+    if meta.get("name"):
+        sub(meta, "labels")["kubernetes.io/metadata.name"] = meta["name"]
+
+
+def _prepare_for_create(obj: Obj) -> None:
+    sub(obj, "spec").setdefault("finalizers", ["kubernetes"])
+    obj["status"] = {"phase": "Active"}
+
+
+def _prepare_for_update(new: Obj, old: Obj) -> None:
+    sub(new, "spec")["finalizers"] = items(old, "spec", "finalizers")
+
+
+def _prepare_for_delete(obj: Obj) -> None:
+    obj["metadata"].pop("deletionGracePeriodSeconds", None)
+    sub(obj, "status")["phase"] = "Terminating"
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [name_of(obj), dig(obj, "status", "phase") or "", age_of(obj, now)]
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="Namespace",
+    plural="namespaces",
+    namespaced=False,
+    short_names=("ns",),
+    verbs=("create", "delete", "get", "list", "patch", "update", "watch"),
+    subresources=(Subresource("finalize", ("update",)), STATUS),
+    schema="core.v1.Namespace",
+    printer=Printer((NAME, Column("Status", "The status of the namespace"), AGE), _row),
+    strategy=Strategy(
+        validate_name=dns1123_label,
+        set_defaults=_set_defaults,
+        prepare_for_create=_prepare_for_create,
+        prepare_for_update=_prepare_for_update,
+        prepare_for_delete=_prepare_for_delete,
+        has_spec_finalizers=True,
+        immortal=("default", "kube-system", "kube-public"),
+        selectable_fields=lambda obj: {"status.phase": dig(obj, "status", "phase")},
+    ),
+)

@@ -1,0 +1,130 @@
+"""Node (pkg/registry/core/node)."""
+
+from __future__ import annotations
+
+import ipaddress
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of, wide
+from podwire.emulator.kube.apimachinery.kinds.podspec.placement import TAINT_EFFECTS
+from podwire.emulator.kube.apimachinery.names import label_value, qualified_name
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, proxy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+_ROLE_PREFIX: Final = "node-role.kubernetes.io/"
+
+
+def _set_defaults(obj: Obj) -> None:
+    sub(obj, "spec")
+    sub(obj, "status")
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    out: list[FieldError] = []
+    taints = items(obj, "spec", "taints")
+    pairs = [(taint.get("key"), taint.get("effect")) for taint in taints]
+    for i, taint in enumerate(taints):
+        # Upstream blames metadata.
+        where, effect = f"metadata.taints[{i}]", taint.get("effect")
+        out += fe.checked(f"{where}.key", taint.get("key") or "", qualified_name)
+        out += fe.checked(f"{where}.value", taint.get("value") or "", label_value)
+        if not effect:
+            out.append(fe.required(f"{where}.effect"))
+        elif effect not in TAINT_EFFECTS:
+            out.append(fe.not_supported(f"{where}.effect", effect, TAINT_EFFECTS))
+        if pairs[i] in pairs[:i]:
+            text = "taints must be unique by key and effect pair"
+            twice = fe.duplicate(where, fe.Text("core.Taint{...}"))
+            out.append(twice._replace(detail=text))
+    for i, cidr in enumerate(items(obj, "spec", "podCIDRs")):
+        try:
+            ipaddress.ip_network(cidr)
+        except ValueError:
+            out.append(fe.invalid(f"spec.podCIDRs[{i}]", cidr, fe.NOT_A_CIDR))
+    return out
+
+
+def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+    """What a node is given once it keeps."""
+    out: list[FieldError] = []
+    for key, word in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
+        had = dig(old, "spec", key)
+        if had and dig(new, "spec", key) != had:
+            text = f'node updates may not change {word} except from "" to valid'
+            out.append(fe.forbidden(f"spec.{key}", text))
+    return out
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    status = "Unknown"
+    for condition in items(obj, "status", "conditions"):
+        if condition.get("type") == "Ready":
+            status = "Ready" if condition.get("status") == "True" else "NotReady"
+    if dig(obj, "spec", "unschedulable"):
+        status += ",SchedulingDisabled"
+    labels = dig(obj, "metadata", "labels") or {}
+    roles = {k.removeprefix(_ROLE_PREFIX) for k in labels if k.startswith(_ROLE_PREFIX)}
+    if labels.get("kubernetes.io/role"):
+        roles.add(labels["kubernetes.io/role"])
+    info = dig(obj, "status", "nodeInfo") or {}
+
+    def address(kind: str) -> str:
+        for entry in items(obj, "status", "addresses"):
+            if entry.get("type") == kind:
+                return str(entry.get("address"))
+        return "<none>"
+
+    return [
+        name_of(obj),
+        status,
+        ",".join(sorted(r for r in roles if r)) or "<none>",
+        age_of(obj, now),
+        str(info.get("kubeletVersion", "")),
+        address("InternalIP"),
+        address("ExternalIP"),
+        info.get("osImage") or "<unknown>",
+        info.get("kernelVersion") or "<unknown>",
+        info.get("containerRuntimeVersion") or "<unknown>",
+    ]
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="Node",
+    plural="nodes",
+    namespaced=False,
+    short_names=("no",),
+    subresources=(proxy("Node"), STATUS),
+    schema="core.v1.Node",
+    storage="minions",
+    printer=Printer(
+        (
+            NAME,
+            Column("Status", "The status of the node"),
+            Column("Roles", "The roles of the node"),
+            AGE,
+            Column("Version", "Kubelet Version reported by the node."),
+            wide("Internal-IP", "List of addresses reachable to the node."),
+            wide("External-IP", "List of addresses reachable to the node."),
+            wide("OS-Image", "OS Image reported by the node."),
+            wide("Kernel-Version", "Kernel Version reported by the node."),
+            wide("Container-Runtime", "ContainerRuntime Version reported by the node."),
+        ),
+        _row,
+    ),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        validate=_validate,
+        validate_update=_validate_update,
+        has_first_status=True,
+        selectable_fields=lambda obj: {
+            "spec.unschedulable": bool(dig(obj, "spec", "unschedulable"))
+        },
+    ),
+)

@@ -1,0 +1,232 @@
+"""Pod (pkg/registry/core/pod)."""
+
+from __future__ import annotations
+
+import functools
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod
+from podwire.emulator.kube.apimachinery.kinds.core.podprinter import POD_PRINTER
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_pod
+from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import (
+    normalize_network,
+    set_pod_spec_defaults,
+)
+from podwire.emulator.kube.apimachinery.kinds.podspec.ephemeral import update_ephemeral_containers
+from podwire.emulator.kube.apimachinery.kinds.podspec.validation import validate_pod_spec
+from podwire.emulator.kube.apimachinery.objects import (
+    copy_json,
+    dig,
+    dump_json,
+    items,
+    omit_empty_metadata,
+    parse_json,
+    set_default,
+    sub,
+)
+from podwire.emulator.kube.apimachinery.resources import (
+    ALL,
+    CREATE_ONLY,
+    READ_WRITE,
+    STATUS,
+    ResourceType,
+    Strategy,
+    Subresource,
+    proxy,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+# DefaultTolerationSeconds admission plug-in.
+EVICTION_TOLERATION_S: Final = 300
+_UPDATE_TEXT = (
+    "pod updates may not change fields other than `spec.containers[*].image`,"
+    "`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only "
+    "additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set "
+    "to 1 if it was previously negative)"
+)
+_STREAM: Final = ("create", "get")
+# Bytes of JSON above which it is not remembered whether a spec is right.
+_LONG_SPEC: Final = 8 * 1024
+
+
+def evicted_after(kind: ResourceType, seconds: int) -> ResourceType:
+    """The kind with another time before pods leave a node that is not ready."""
+    defaults = functools.partial(_set_defaults, toleration_s=seconds)
+    return kind._replace(strategy=kind.strategy._replace(set_defaults=defaults))
+
+
+def _set_defaults(obj: Obj, toleration_s: int = EVICTION_TOLERATION_S) -> None:
+    """Also what the default admission plug-ins add without looking at other objects."""
+    spec = sub(obj, "spec")
+    omit_empty_metadata(obj)
+    set_pod_spec_defaults(spec)
+    normalize_network(spec)
+    # Only here: templates keep what was written.
+    for container in items(obj, "spec", "containers") + items(obj, "spec", "initContainers"):
+        resources = sub(container, "resources")
+        for name, amount in (resources.get("limits") or {}).items():
+            sub(resources, "requests").setdefault(name, amount)
+    set_default(spec, "enableServiceLinks", True)
+    if not spec.get("serviceAccountName"):
+        spec["serviceAccountName"] = spec["serviceAccount"] = "default"
+    set_default(spec, "preemptionPolicy", "PreemptLowerPriority")
+    tolerations = spec.get("tolerations") or []
+    for key in ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"):
+        covered = any(
+            t.get("key") in (key, None, "") and t.get("effect") in ("NoExecute", None, "")
+            for t in tolerations
+        )
+        if not covered:
+            tolerations.append(
+                {
+                    "key": key,
+                    "operator": "Exists",
+                    "effect": "NoExecute",
+                    "tolerationSeconds": toleration_s,
+                }
+            )
+    spec["tolerations"] = tolerations
+
+
+def _prepare_for_create(obj: Obj) -> None:
+    obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj["spec"])}
+
+
+def qos_class(spec: Obj) -> str:
+    """``status.qosClass`` (component-helpers qos)."""
+    containers = items(spec, "containers") + items(spec, "initContainers")
+    any_set = False
+    guaranteed = True
+    for container in containers:
+        resources = container.get("resources") or {}
+        limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
+        any_set = any_set or bool(limits) or bool(requests)
+        for name in ("cpu", "memory"):
+            if name not in limits or requests.get(name, limits[name]) != limits[name]:
+                guaranteed = False
+    if not any_set:
+        return "BestEffort"
+    return "Guaranteed" if guaranteed else "Burstable"
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    spec = obj.get("spec") or {}
+    text = dump_json(spec)
+    return validate_pod_spec(spec, "spec") if len(text) > _LONG_SPEC else [*_wrong_in(text)]
+
+
+@functools.lru_cache(maxsize=16)
+def _wrong_in(spec: bytes) -> tuple[FieldError, ...]:
+    """Most pods are made from few templates, and have the same spec when they are new."""
+    return tuple(validate_pod_spec(parse_json(spec), "spec"))
+
+
+def _validate_create(obj: Obj) -> list[FieldError]:
+    """What comes later than the pod itself."""
+    spec, out = obj.get("spec") or {}, []
+    if spec.get("ephemeralContainers"):
+        out.append(fe.forbidden("spec.ephemeralContainers", "cannot be set on create"))
+    if spec.get("nodeName") and spec.get("schedulingGates"):
+        text = "cannot be set until all schedulingGates have been cleared"
+        out.append(fe.forbidden("spec.nodeName", text))
+    return out
+
+
+def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+    """Only a few fields of the spec may change."""
+    after, before = new.get("spec") or {}, old.get("spec") or {}
+    for key in ("containers", "initContainers"):
+        if len(items(after, key)) != len(items(before, key)):
+            return [fe.forbidden(f"spec.{key}", "pod updates may not add or remove containers")]
+    out: list[FieldError] = []
+    grace_s, had_s = (spec.get("terminationGracePeriodSeconds") for spec in (after, before))
+    has_grace_changed = grace_s != had_s and not (grace_s == 1 and (had_s or 0) < 0)
+    if has_grace_changed or _mutable_removed(after) != _mutable_removed(before):
+        out.append(fe.forbidden("spec", _UPDATE_TEXT))
+    kept = items(after, "tolerations")
+    if any(t not in kept for t in items(before, "tolerations")):
+        out.append(
+            fe.forbidden("spec.tolerations", "existing toleration can not be modified except "
+                         "its tolerationSeconds")
+        )  # fmt: skip
+    return out
+
+
+def _mutable_removed(spec: Obj) -> Obj:
+    out: Obj = copy_json(spec)
+    normalize_network(out)  # earlier releases stored empty fields
+    for key in ("containers", "initContainers"):
+        for container in items(out, key):
+            container.pop("image", None)
+    for key in ("activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds"):
+        out.pop(key, None)
+    return out
+
+
+def _grace_period_s(obj: Obj, asked: int | None) -> int:
+    """0 for a pod that is on no node or has finished."""
+    if not dig(obj, "spec", "nodeName") or dig(obj, "status", "phase") in ("Succeeded", "Failed"):
+        return 0
+    for grace in (
+        asked,
+        dig(obj, "metadata", "deletionGracePeriodSeconds"),
+        dig(obj, "spec", "terminationGracePeriodSeconds"),
+    ):
+        if grace is not None:
+            return int(grace) if grace >= 0 else 1
+    return 30
+
+
+def _selectable_fields(obj: Obj) -> dict[str, Any]:
+    spec, status = obj.get("spec") or {}, obj.get("status") or {}
+    return {
+        "spec.nodeName": spec.get("nodeName"),
+        "spec.restartPolicy": spec.get("restartPolicy"),
+        "spec.schedulerName": spec.get("schedulerName"),
+        "spec.serviceAccountName": spec.get("serviceAccountName"),
+        "spec.hostNetwork": bool(spec.get("hostNetwork")),
+        "status.phase": status.get("phase"),
+        "status.podIP": status.get("podIP"),
+        "status.podIPs": status.get("podIP"),
+        "status.nominatedNodeName": status.get("nominatedNodeName"),
+    }
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="Pod",
+    plural="pods",
+    short_names=("po",),
+    categories=ALL,
+    subresources=(
+        Subresource("attach", _STREAM, "PodAttachOptions"),
+        Subresource("binding", CREATE_ONLY, "Binding"),
+        Subresource("ephemeralcontainers", READ_WRITE, update=update_ephemeral_containers),
+        Subresource("eviction", CREATE_ONLY, "Eviction", "policy", "v1"),
+        Subresource("exec", _STREAM, "PodExecOptions"),
+        Subresource("log", ("get",)),
+        Subresource("portforward", _STREAM, "PodPortForwardOptions"),
+        proxy("Pod"),
+        STATUS,
+    ),
+    schema="core.v1.Pod",
+    printer=POD_PRINTER,
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        prepare_for_create=_prepare_for_create,
+        validate=_validate,
+        advise=advise_pod,
+        validate_create=_validate_create,
+        validate_update=_validate_update,
+        admit=admit_pod,
+        has_generation=True,
+        selectable_fields=_selectable_fields,
+        return_deleted_object=True,
+        grace_period_s=_grace_period_s,
+    ),
+)

@@ -1,0 +1,73 @@
+"""ReplicationController (pkg/registry/core/replicationcontroller)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import Printer
+from podwire.emulator.kube.apimachinery.kinds.podspec.advice import advise_template
+from podwire.emulator.kube.apimachinery.kinds.workload import (
+    REPLICA_COLUMNS,
+    have_no_replicas,
+    replica_cells,
+    set_template_defaults,
+    validate_not_negative,
+    validate_selected_template,
+)
+from podwire.emulator.kube.apimachinery.labels import format_labels
+from podwire.emulator.kube.apimachinery.objects import dig, set_default, sub
+from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _set_defaults(obj: Obj) -> None:
+    """Selector and labels follow the template."""
+    spec = sub(obj, "spec")
+    set_template_defaults(spec)
+    set_default(spec, "replicas", 1)
+    labels = dig(spec, "template", "metadata", "labels")
+    if labels:
+        if not spec.get("selector"):
+            spec["selector"] = dict(labels)
+        meta = sub(obj, "metadata")
+        if not meta.get("labels"):
+            meta["labels"] = dict(labels)
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    spec = obj.get("spec") or {}
+    out = validate_not_negative(spec, "replicas", "minReadySeconds")
+    if not spec.get("selector"):
+        out.append(fe.required("spec.selector"))
+    selector = {"matchLabels": spec.get("selector") or {}}
+    return out + validate_selected_template({**spec, "selector": selector})
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [*replica_cells(obj, now), format_labels(dig(obj, "spec", "selector"))]
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="ReplicationController",
+    plural="replicationcontrollers",
+    short_names=("rc",),
+    categories=ALL,
+    subresources=(SCALE, STATUS),
+    schema="core.v1.ReplicationController",
+    storage="controllers",
+    printer=Printer(REPLICA_COLUMNS, _row),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        prepare_for_create=have_no_replicas,
+        validate=_validate,
+        advise=advise_template,
+        has_generation=True,
+        selectable_fields=lambda obj: {"status.replicas": dig(obj, "status", "replicas") or 0},
+    ),
+)

@@ -1,0 +1,91 @@
+"""Secret: data that pods read and nobody else should (pkg/registry/core/secret)."""
+
+from __future__ import annotations
+
+import base64
+import json
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.kinds.core.configdata import (
+    validate_data,
+    validate_data_update,
+)
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, sub
+from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+_NEEDED: Final = {
+    "kubernetes.io/dockercfg": (".dockercfg",),
+    "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
+    "kubernetes.io/ssh-auth": ("ssh-privatekey",),
+    "kubernetes.io/tls": ("tls.crt", "tls.key"),
+}
+_OF_REGISTRIES: Final = ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
+
+
+def _set_defaults(obj: Obj) -> None:
+    """``stringData`` is written into ``data``."""
+    if not obj.get("type"):
+        obj["type"] = "Opaque"
+    plain = obj.pop("stringData", None)
+    if isinstance(plain, dict):
+        data = sub(obj, "data")
+        for key, value in plain.items():
+            data[key] = base64.b64encode(str(value).encode()).decode()
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    """Secrets of a known type have what that type is read for."""
+    data, kind = obj.get("data") or {}, str(obj.get("type"))
+    out = validate_data(obj)
+    if kind == "kubernetes.io/service-account-token":
+        name = "kubernetes.io/service-account.name"
+        if not dig(obj, "metadata", "annotations", name):
+            out.append(fe.required(f"metadata.annotations[{name}]"))
+    elif kind == "kubernetes.io/basic-auth":
+        # One of the two is enough.
+        if not data.keys() & {"username", "password"}:
+            out += [fe.required("data[username]"), fe.required("data[password]")]
+    else:
+        out += [fe.required(f"data[{key}]") for key in _NEEDED.get(kind, ()) if key not in data]
+        if kind in _OF_REGISTRIES and not out:
+            out += _validate_json(data[_NEEDED[kind][0]], f"data[{_NEEDED[kind][0]}]")
+    return out
+
+
+def _validate_json(encoded: str, where: str) -> list[FieldError]:
+    try:
+        if isinstance(json.loads(base64.b64decode(encoded)), dict):
+            return []
+        text = "json: cannot unmarshal into Go value of type map[string]interface {}"
+    except ValueError as error:
+        text = str(error)
+    return [fe.invalid(where, "<secret contents redacted>", text)]
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [name_of(obj), obj.get("type", ""), len(obj.get("data") or {}), age_of(obj, now)]
+
+
+KIND: Final = ResourceType(
+    group="",
+    version="v1",
+    kind="Secret",
+    plural="secrets",
+    schema="core.v1.Secret",
+    printer=Printer(
+        (NAME, Column("Type", "Type of the object."), Column("Data", "Number of keys."), AGE), _row
+    ),
+    strategy=Strategy(
+        set_defaults=_set_defaults,
+        validate=_validate,
+        validate_update=validate_data_update,
+        immutable=(Immutable("type"),),
+        selectable_fields=lambda obj: {"type": obj.get("type")},
+    ),
+)

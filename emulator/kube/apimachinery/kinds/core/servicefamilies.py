@@ -1,0 +1,135 @@
+"""Cluster IPs and IP families of Services (pkg/registry/core/service/storage/alloc.go).
+
+Clusters have IPv4 only.  Upstream checks these fields before all others, in three stages, and
+reports only the first stage that fails.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.gotext import string_list
+from podwire.emulator.kube.apimachinery.kinds.addresses import parse_address, validate_ip
+from podwire.emulator.kube.apimachinery.objects import dig, items
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+_FAMILIES: Final = ("IPv4", "IPv6")
+_POLICIES: Final = ("PreferDualStack", "RequireDualStack", "SingleStack")
+# A Service that prefers two families keeps those it has until one of these fields changes.
+_DECISIVE: Final = ("type", "clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy")
+_POLICY: Final = "spec.ipFamilyPolicy"
+
+
+def complete_families(new: Obj, old: Obj | None) -> list[FieldError]:
+    """Complete ``clusterIPs``, ``ipFamilies`` and ``ipFamilyPolicy`` in place, or reject them."""
+    spec, had = new["spec"], dig(old, "spec") or {}
+    if old is None and "clusterIP" in spec:
+        spec.setdefault("clusterIPs", [spec["clusterIP"]])
+    if spec["type"] == "ExternalName":
+        return []
+    if spec.get("ipFamilyPolicy") == "PreferDualStack" and all(
+        spec.get(key) == had.get(key) for key in _DECISIVE
+    ):
+        return []
+    # Users write its endpoints, so it may have any family.
+    is_manual = spec.get("clusterIP") == "None" and not spec.get("selector")
+    default = had.get("ipFamilyPolicy") or ("RequireDualStack" if is_manual else "SingleStack")
+    policy = spec.setdefault("ipFamilyPolicy", default)
+    if wrong := _validate_addresses(spec, had) + _validate_families(spec) or _match_policy(
+        spec, had
+    ):
+        return wrong
+    families = spec.setdefault("ipFamilies", ["IPv4"])
+    if is_manual:
+        if policy != "SingleStack":
+            families += [each for each in _FAMILIES if each not in families]
+        return []
+    if policy == "RequireDualStack":
+        text = "this cluster is not configured for dual-stack services"
+        wrong.append(fe.invalid(_POLICY, policy, text))
+    if "IPv6" in families:
+        where = f"spec.ipFamilies[{families.index('IPv6')}]"
+        wrong.append(fe.invalid(where, "IPv6", "not configured on this cluster"))
+    return wrong
+
+
+def _family(text: str) -> str:
+    ip = parse_address(text)
+    return "" if ip is None else f"IPv{ip.version}"
+
+
+def _invalid(spec: Obj, text: str, index: int | None = None) -> FieldError:
+    where = "spec.clusterIPs" if index is None else f"spec.clusterIPs[{index}]"
+    return fe.invalid(where, fe.Text(string_list(spec["clusterIPs"])), text)
+
+
+def _validate_addresses(spec: Obj, had: Obj) -> list[FieldError]:
+    own, ips, out = spec.get("clusterIP"), items(spec, "clusterIPs"), []
+    if not ips:
+        return [fe.required("spec.clusterIPs")] if own else []
+    if not own:
+        out.append(_invalid(spec, "must be empty when `clusterIP` is not specified"))
+    elif own != ips[0]:
+        out.append(_invalid(spec, "first value must match `clusterIP`"))
+    is_headless = ips[0] == "None"
+    if is_headless and len(ips) > 1:
+        out.append(_invalid(spec, "'None' must be the first and only value"))
+    if len(ips) > 2:
+        out.append(_invalid(spec, "may only hold up to 2 values"))
+    wrong = [
+        error
+        for i, ip in enumerate(ips)
+        if i >= is_headless and ip not in items(had, "clusterIPs")
+        for error in validate_ip(ip, f"spec.clusterIPs[{i}]")
+    ]
+    if wrong or is_headless:
+        return out + wrong
+    found = [_family(ip) for ip in ips]
+    if "" in found:
+        out.append(fe.internal("spec.clusterIPs", "cannot determine the IP family of 'None'"))
+    if len(ips) > 1 and set(found) != set(_FAMILIES):
+        out.append(_invalid(spec, "may specify no more than one IP for each IP family"))
+    return out + [
+        _invalid(spec, f"expected an {family} value as indicated by `ipFamilies[{i}]`", i)
+        for i, (has, family) in enumerate(zip(found, items(spec, "ipFamilies"), strict=False))
+        if family in _FAMILIES and has != family
+    ]
+
+
+def _validate_families(spec: Obj) -> list[FieldError]:
+    families, out = items(spec, "ipFamilies"), []
+    for i, family in enumerate(families):
+        if family not in _FAMILIES:
+            out.append(fe.not_supported(f"spec.ipFamilies[{i}]", family, _FAMILIES))
+        if families.index(family) < i:
+            out.append(fe.duplicate(f"spec.ipFamilies[{i}]", family))
+    if spec["ipFamilyPolicy"] not in _POLICIES:
+        out.append(fe.not_supported(_POLICY, spec["ipFamilyPolicy"], _POLICIES))
+    return out
+
+
+def _match_policy(spec: Obj, had: Obj) -> list[FieldError]:
+    """Two families need a policy that allows them, and only SingleStack gives up the second."""
+    policy, out = spec["ipFamilyPolicy"], []
+    families, before = items(spec, "ipFamilies"), items(had, "ipFamilies")
+    if policy != "SingleStack":
+        if 0 < len(families) < len(before):
+            text = "must be 'SingleStack' to release the secondary IP family"
+            out.append(fe.invalid(_POLICY, policy, text))
+    else:
+        if families == before:
+            del families[1:]
+        for key, name in (("clusterIPs", "cluster IPs"), ("ipFamilies", "IP families")):
+            if len(items(spec, key)) == 2:
+                text = "must be 'RequireDualStack' or 'PreferDualStack' when multiple"
+                out.append(fe.invalid(_POLICY, policy, f"{text} {name} are specified"))
+    for i, ip in enumerate(items(spec, "clusterIPs")):
+        if i >= len(families) and _family(ip) == "IPv6":
+            out.append(_invalid(spec, "IPv6 is not configured on this cluster", i))
+        elif i >= len(families) and _family(ip):
+            families = spec["ipFamilies"] = [*families, "IPv4"]
+    return out

@@ -1,0 +1,42 @@
+"""Event in its newer version; both are one object, stored as the core group's."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.kinds.core import event
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+# core/v1 name → events.k8s.io/v1 name
+_FIELDS: Final = {
+    "involvedObject": "regarding",
+    "message": "note",
+    "source": "deprecatedSource",
+    "firstTimestamp": "deprecatedFirstTimestamp",
+    "lastTimestamp": "deprecatedLastTimestamp",
+    "count": "deprecatedCount",
+    "reportingComponent": "reportingController",
+}
+_BACK: Final = {new: old for old, new in _FIELDS.items()}
+
+
+def _to_core(obj: Obj) -> Obj:
+    out = {_BACK.get(k, k): v for k, v in obj.items()}
+    out["apiVersion"] = "v1"
+    return out
+
+
+def _from_core(obj: Obj) -> Obj:
+    out = {_FIELDS.get(k, k): v for k, v in obj.items()}
+    out["apiVersion"] = "events.k8s.io/v1"
+    return out
+
+
+KIND: Final = event.KIND._replace(
+    group="events.k8s.io",
+    schema="events.v1.Event",
+    to_storage=_to_core,
+    from_storage=_from_core,
+)

@@ -1,0 +1,40 @@
+"""RuntimeClass (pkg/registry/node/runtimeclass); pods run alike, whatever theirs says."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
+from podwire.emulator.kube.apimachinery.names import dns1123_label
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+
+def _validate(obj: Obj) -> list[FieldError]:
+    return fe.checked("handler", obj.get("handler") or "", dns1123_label)
+
+
+def _row(obj: Obj, now: float) -> list[Any]:
+    return [name_of(obj), obj.get("handler") or "", age_of(obj, now)]
+
+
+KIND: Final = ResourceType(
+    group="node.k8s.io",
+    version="v1",
+    kind="RuntimeClass",
+    plural="runtimeclasses",
+    namespaced=False,
+    schema="node.v1.RuntimeClass",
+    printer=Printer(
+        (NAME, Column("Handler", "The name of the runtime's configuration."), AGE),
+        _row,
+    ),
+    strategy=Strategy(
+        validate=_validate, immutable=(Immutable("handler"),), allow_unconditional_update=False
+    ),
+)

@@ -1,0 +1,111 @@
+"""Validation of what decides a pod's node (pkg/apis/core/validation/validation.go)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.kinds.labelselector import validate_requirement
+from podwire.emulator.kube.apimachinery.names import label_value, qualified_name
+from podwire.emulator.kube.apimachinery.objects import dig, items
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+TAINT_EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+
+
+def validate_tolerations(entries: list[Obj], field: str) -> list[FieldError]:
+    """``tolerations`` of a pod."""
+    out: list[FieldError] = []
+    for i, each in enumerate(entries):
+        where, key, operator = f"{field}[{i}]", each.get("key"), each.get("operator") or ""
+        if key:
+            out += fe.checked(f"{where}.key", key, qualified_name)
+        elif operator != "Exists":
+            text = (
+                'operator must be Exists when `key` is empty, which means "match all values '
+                'and all keys"'
+            )
+            out.append(fe.invalid(f"{where}.operator", operator, text))
+        if each.get("tolerationSeconds") is not None and each.get("effect") != "NoExecute":
+            text = "effect must be 'NoExecute' when `tolerationSeconds` is set"
+            out.append(fe.invalid(f"{where}.effect", each.get("effect") or "", text))
+        value = each.get("value") or ""
+        if operator in ("", "Equal"):
+            out += fe.checked(f"{where}.operator", value, label_value)
+        elif operator != "Exists":
+            out.append(fe.not_supported(f"{where}.operator", operator, ("Equal", "Exists")))
+        elif value:
+            text = "value must be empty when `operator` is 'Exists'"
+            out.append(fe.invalid(f"{where}.operator", value, text))
+        if each.get("effect") and each["effect"] not in TAINT_EFFECTS:
+            out.append(fe.not_supported(f"{where}.effect", each["effect"], TAINT_EFFECTS))
+    return out
+
+
+def validate_placement(spec: Obj, field: str) -> list[FieldError]:
+    """``affinity`` and ``topologySpreadConstraints`` of a pod."""
+    out: list[FieldError] = []
+    base = f"{field}.affinity"
+    required, preferred = (
+        f"{when}DuringSchedulingIgnoredDuringExecution" for when in ("required", "preferred")
+    )
+    nodes = dig(spec, "affinity", "nodeAffinity") or {}
+    if nodes.get(required) is not None:
+        at = f"{base}.nodeAffinity.{required}.nodeSelectorTerms"
+        terms = items(nodes, required, "nodeSelectorTerms")
+        if not terms:
+            out.append(fe.required(at, "must have at least one node selector term"))
+        for i, term in enumerate(terms):
+            out += _validate_node_term(term, f"{at}[{i}]")
+    for i, each in enumerate(items(nodes, preferred)):
+        at = f"{base}.nodeAffinity.{preferred}[{i}]"
+        out += _validate_weight(each, at)
+        out += _validate_node_term(each.get("preference") or {}, f"{at}.preference")
+    for kind in ("podAffinity", "podAntiAffinity"):
+        section = dig(spec, "affinity", kind) or {}
+        for i, term in enumerate(items(section, required)):
+            out += _validate_pod_term(term, f"{base}.{kind}.{required}[{i}]")
+        for i, each in enumerate(items(section, preferred)):
+            at = f"{base}.{kind}.{preferred}[{i}]"
+            out += _validate_weight(each, at)
+            out += _validate_pod_term(each.get("podAffinityTerm") or {}, f"{at}.podAffinityTerm")
+    taken: list[tuple[Any, Any]] = []
+    for i, each in enumerate(items(spec, "topologySpreadConstraints")):
+        at = f"{field}.topologySpreadConstraints[{i}]"
+        if (each.get("maxSkew") or 0) <= 0:
+            skew = each.get("maxSkew") or 0
+            out.append(fe.invalid(f"{at}.maxSkew", skew, "must be greater than zero"))
+        if not each.get("topologyKey"):
+            out.append(fe.required(f"{at}.topologyKey", "can not be empty"))
+        action, known = each.get("whenUnsatisfiable"), ("DoNotSchedule", "ScheduleAnyway")
+        if action not in known:
+            out.append(fe.not_supported(f"{at}.whenUnsatisfiable", action or "", known))
+        if (pair := (each.get("topologyKey"), action)) in taken:
+            first = f"{field}.topologySpreadConstraints[{taken.index(pair)}]"
+            shown = f"{{{pair[0]}, {pair[1]}}}"
+            out.append(fe.duplicate(f"{first}.{{topologyKey, whenUnsatisfiable}}", shown))
+        taken.append(pair)
+    return out
+
+
+def _validate_weight(each: Obj, at: str) -> list[FieldError]:
+    weight = each.get("weight") or 0
+    if 1 <= weight <= 100:
+        return []
+    return [fe.invalid(f"{at}.weight", weight, "must be in the range 1-100")]
+
+
+def _validate_node_term(term: Obj, at: str) -> list[FieldError]:
+    out: list[FieldError] = []
+    for i, each in enumerate(items(term, "matchExpressions")):
+        out += validate_requirement(each, f"{at}.matchExpressions[{i}]", compares=True)
+    return out
+
+
+def _validate_pod_term(term: Obj, at: str) -> list[FieldError]:
+    if not term.get("topologyKey"):
+        return [fe.required(f"{at}.topologyKey", "can not be empty")]
+    return []

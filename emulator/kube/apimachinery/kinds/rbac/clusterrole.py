@@ -1,0 +1,21 @@
+"""ClusterRole (pkg/registry/rbac/clusterrole)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.kube.apimachinery.columns import NAME_AND_CREATION
+from podwire.emulator.kube.apimachinery.kinds.rbac.rules import validate_cluster_role
+from podwire.emulator.kube.apimachinery.names import path_segment
+from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
+
+KIND: Final = ResourceType(
+    group="rbac.authorization.k8s.io",
+    version="v1",
+    kind="ClusterRole",
+    plural="clusterroles",
+    namespaced=False,
+    schema="rbac.v1.ClusterRole",
+    printer=NAME_AND_CREATION,
+    strategy=Strategy(validate_name=path_segment, validate=validate_cluster_role),
+)

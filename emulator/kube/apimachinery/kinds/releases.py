@@ -1,0 +1,159 @@
+"""The kinds of API servers of 2017 (Kubernetes 1.5) and 2018 (1.11).
+
+They have today's kinds, and beside them the versions in which manifests of that time have them.
+Sources: pkg/apis/{extensions,apps}/v1beta1/defaults.go and plugin/pkg/admission/serviceaccount of
+these releases.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.kinds.apps.daemonset import KIND as DAEMON_SET
+from podwire.emulator.kube.apimachinery.kinds.apps.deployment import KIND as DEPLOYMENT
+from podwire.emulator.kube.apimachinery.kinds.apps.replicaset import KIND as REPLICA_SET
+from podwire.emulator.kube.apimachinery.kinds.apps.statefulset import KIND as STATEFUL_SET
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod_with_secret
+from podwire.emulator.kube.apimachinery.kinds.networking.ingress import KIND as INGRESS
+from podwire.emulator.kube.apimachinery.kinds.networking.networkpolicy import KIND as NETWORK_POLICY
+from podwire.emulator.kube.apimachinery.objects import Obj, copy_json, dig, items, set_default, sub
+from podwire.emulator.kube.apimachinery.times import parse_rfc3339
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+# The network card of the API server's machine, which is in every uid that it makes.
+_UID_NODE: Final = "080027f7d13f"
+# 100 ns steps from 1582-10-15, where version 1 of UUIDs begins, to 1970 (RFC 4122).
+_UUID_EPOCH: Final = 0x01B21DD213814000
+# Group and version → the kinds that it had.
+_OLD_VERSIONS: Final = {
+    "2017": {("extensions", "v1beta1"): (DEPLOYMENT, REPLICA_SET, DAEMON_SET, NETWORK_POLICY),
+             ("apps", "v1beta1"): (STATEFUL_SET,)},
+    "2018": {("extensions", "v1beta1"): (DEPLOYMENT, REPLICA_SET, DAEMON_SET, NETWORK_POLICY),
+             ("apps", "v1beta2"): (DEPLOYMENT, REPLICA_SET, DAEMON_SET, STATEFUL_SET),
+             ("apps", "v1beta1"): (DEPLOYMENT, STATEFUL_SET)},
+}  # fmt: skip
+
+
+def kinds_of(era: str, kinds: Iterable[ResourceType]) -> tuple[ResourceType, ...]:
+    """``kinds`` as an API server of this time has them, and the versions it had beside them."""
+    if era not in _OLD_VERSIONS:
+        return tuple(kinds)
+    found = [_OLD_POD if kind is POD else kind for kind in kinds]
+    for (group, version), olds in _OLD_VERSIONS[era].items():
+        found += [_in_version(kind, group, version) for kind in olds]
+    return (*found, _OLD_INGRESS)
+
+
+def _in_version(kind: ResourceType, group: str, version: str) -> ResourceType:
+    """A kind in an old version, stored in today's.
+
+    Only the one of today has short names and is in ``kubectl get all``.
+    """
+    strategy = kind.strategy
+    if version == "v1beta1" and kind is not NETWORK_POLICY:
+        strategy = strategy._replace(set_defaults=partial(_set_defaults, kind), immutable=())
+    return kind._replace(
+        group=group,
+        version=version,
+        short_names=(),
+        categories=(),
+        storage_version=kind.group_version,
+        strategy=strategy,
+    )
+
+
+def _set_defaults(kind: ResourceType, obj: Obj) -> None:
+    """What has no selector or labels takes those of its template."""
+    labels = dig(obj, "spec", "template", "metadata", "labels")
+    if labels:
+        set_default(sub(obj, "spec"), "selector", {"matchLabels": dict(labels)})
+        set_default(sub(obj, "metadata"), "labels", dict(labels))
+    kind.strategy.set_defaults(obj)
+
+
+# -- Ingress, whose fields had other names --------------------------------------------------------
+
+
+def _ingress_to_storage(obj: Obj) -> Obj:
+    out: Obj = copy_json(obj)
+    out["apiVersion"] = INGRESS.group_version
+    spec = sub(out, "spec")
+    if "backend" in spec:
+        spec["defaultBackend"] = _new_backend(spec.pop("backend"))
+    for path in _paths(spec):
+        if "backend" in path:
+            path["backend"] = _new_backend(path["backend"])
+        set_default(path, "pathType", "ImplementationSpecific")
+    return out
+
+
+def _ingress_from_storage(obj: Obj) -> Obj:
+    out: Obj = copy_json(obj)
+    out["apiVersion"] = "extensions/v1beta1"
+    spec = sub(out, "spec")
+    if "defaultBackend" in spec:
+        spec["backend"] = _old_backend(spec.pop("defaultBackend"))
+    for path in _paths(spec):
+        if "backend" in path:
+            path["backend"] = _old_backend(path["backend"])
+    return out
+
+
+def _paths(spec: Obj) -> list[Obj]:
+    return [path for rule in items(spec, "rules") for path in items(rule, "http", "paths")]
+
+
+def _new_backend(old: Obj) -> Obj:
+    port = old.get("servicePort")
+    field = "number" if isinstance(port, int) else "name"
+    return {"service": {"name": old.get("serviceName"), "port": {field: port}}}
+
+
+def _old_backend(new: Obj) -> Obj:
+    port = dig(new, "service", "port") or {}
+    return {
+        "serviceName": dig(new, "service", "name"),
+        "servicePort": port.get("number") or port.get("name"),
+    }
+
+
+_OLD_INGRESS: Final = INGRESS._replace(
+    group="extensions",
+    version="v1beta1",
+    # Its fields are not in today's definitions.
+    schema="",
+    short_names=(),
+    to_storage=_ingress_to_storage,
+    from_storage=_ingress_from_storage,
+    strategy=INGRESS.strategy._replace(
+        validate=lambda obj: INGRESS.strategy.validate(_ingress_to_storage(obj))
+    ),
+)
+
+
+# -- pods, whose uids are in docker's names for their containers ----------------------------------
+
+
+def _prepare_pod(pod: Obj) -> None:
+    meta = pod["metadata"]
+    meta["uid"] = time_uid(meta["uid"], meta["creationTimestamp"])
+    POD.strategy.prepare_for_create(pod)
+
+
+def time_uid(random_uid: str, created: str) -> str:
+    """A version 1 UUID of a second; what is below it is taken from a random one."""
+    bits = random_uid.replace("-", "")
+    steps = int((parse_rfc3339(created) or 0) * 10_000_000) + int(bits[:8], 16) % 10_000_000
+    time = f"{steps + _UUID_EPOCH:015x}"
+    return f"{time[7:]}-{time[3:7]}-1{time[:3]}-{bits[16:20]}-{_UID_NODE}"
+
+
+_OLD_POD: Final = POD._replace(
+    strategy=POD.strategy._replace(prepare_for_create=_prepare_pod, admit=admit_pod_with_secret)
+)

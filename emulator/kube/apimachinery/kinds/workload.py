@@ -1,0 +1,107 @@
+"""What the kinds share that make pods from a template."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery.columns import (
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    NAME,
+    SELECTOR,
+    age_of,
+    containers_and_images,
+    number,
+    number_at,
+)
+from podwire.emulator.kube.apimachinery.gotext import string_map
+from podwire.emulator.kube.apimachinery.kinds.podspec.defaults import set_pod_spec_defaults
+from podwire.emulator.kube.apimachinery.kinds.podspec.validation import validate_pod_spec
+from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
+from podwire.emulator.kube.apimachinery.names import check_labels
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, sub
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+REPLICA_COLUMNS: Final = (
+    NAME,
+    number("Desired", "Replicas is the number of desired pods."),
+    number("Current", "Replicas is the most recently observed number of pods."),
+    number("Ready", "The number of pods targeted by this set with a Ready Condition."),
+    AGE,
+    CONTAINERS,
+    IMAGES,
+    SELECTOR,
+)
+
+
+def replica_cells(obj: Obj, now: float) -> list[Any]:
+    """The cells of ``REPLICA_COLUMNS`` without the last one."""
+    return [
+        name_of(obj),
+        number_at(obj, "spec", "replicas"),
+        number_at(obj, "status", "replicas"),
+        number_at(obj, "status", "readyReplicas"),
+        age_of(obj, now),
+        *containers_and_images(obj),
+    ]
+
+
+def set_template_defaults(spec: Obj) -> None:
+    """Complete ``template`` of a workload's spec in place."""
+    template = sub(spec, "template")
+    sub(template, "metadata").setdefault("creationTimestamp", None)
+    set_pod_spec_defaults(sub(template, "spec"))
+
+
+def have_no_replicas(obj: Obj) -> None:
+    """The first status of what counts its replicas."""
+    obj["status"] = {"replicas": 0}
+
+
+def validate_template(spec: Obj) -> list[FieldError]:
+    """``template`` of a workload's spec."""
+    template = spec.get("template") or {}
+    out = check_labels(dig(template, "metadata", "labels"), "spec.template.labels")
+    if dig(template, "spec", "ephemeralContainers"):
+        text = "ephemeral containers not allowed in pod template"
+        out.append(fe.forbidden("spec.template.spec.ephemeralContainers", text))
+    return out + validate_pod_spec(template.get("spec") or {}, "spec.template.spec")
+
+
+def validate_template_labels(spec: Obj) -> list[FieldError]:
+    """The labels of ``template``: a workload that does not find its pods makes ever more."""
+    labels = dig(spec, "template", "metadata", "labels")
+    try:
+        selector = from_label_selector(spec.get("selector"))
+    except SelectorError:
+        selector = None
+    if selector is not None and selector.matches(labels):
+        return []
+    text = "`selector` does not match template `labels`"
+    return [fe.invalid("spec.template.metadata.labels", fe.Text(string_map(labels)), text)]
+
+
+def validate_selected_template(spec: Obj, kind: str = "ReplicaSet") -> list[FieldError]:
+    """A template whose pods run for ever and are found by the workload's selector."""
+    out = validate_template_labels(spec) + validate_template(spec)
+    policy = dig(spec, "template", "spec", "restartPolicy")
+    if policy != "Always":
+        out.append(fe.not_supported("spec.template.spec.restartPolicy", policy, ("Always",)))
+    if dig(spec, "template", "spec", "activeDeadlineSeconds") is not None:
+        where = "spec.template.spec.activeDeadlineSeconds"
+        out.append(fe.forbidden(where, f"activeDeadlineSeconds in {kind} is not Supported"))
+    return out
+
+
+def validate_not_negative(spec: Obj, *names: str) -> list[FieldError]:
+    """Numbers of a spec that cannot be below 0."""
+    return [
+        fe.invalid(f"spec.{name}", spec[name], fe.NEGATIVE)
+        for name in names
+        if isinstance(spec.get(name), int) and spec[name] < 0
+    ]

@@ -1,0 +1,387 @@
+"""What happens to an object on its way into storage: create, update, delete.
+
+The equivalent of apiserver's registry/rest (create.go, update.go, delete.go); what differs by kind
+is the strategy's (``resources.Strategy``).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from podwire.emulator.kube.apimachinery import fielderrors as fe
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.gotext import string_list
+from podwire.emulator.kube.apimachinery.names import check_metadata, generate_name
+from podwire.emulator.kube.apimachinery.objects import (
+    Obj,
+    copy_json,
+    copy_without_nulls,
+    dig,
+    drop_nulls,
+    items,
+    name_of,
+    sub,
+)
+from podwire.emulator.kube.apimachinery.times import rfc3339
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Iterable
+
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
+
+_SERVER_OWNED = ("selfLink", "resourceVersion", "deletionTimestamp", "deletionGracePeriodSeconds")
+FOREGROUND = "foregroundDeletion"
+ORPHAN = "orphan"
+
+
+class InvalidObjectError(errors.StatusError):
+    """The 422 of an object that has failed validation, with the object as it was completed."""
+
+    def __init__(
+        self, resource: ResourceType, new: Obj, old: Obj | None, found: list[FieldError]
+    ) -> None:
+        error = errors.invalid(resource.kind, resource.group, name_of(new), found)
+        super().__init__(error.code, error.reason, error.message, error.details)
+        self.new, self.old, self.found = new, old, found
+
+
+def _begin(resource: ResourceType, new: Obj, old: Obj | None) -> None:
+    if found := resource.strategy.begin(new, old):
+        raise errors.invalid(resource.kind, resource.group, name_of(new), found)
+
+
+def new_uid(rng: random.Random) -> str:
+    """A random (version 4) UUID as text."""
+    bits = rng.getrandbits(128)
+    bits = bits & ~(0xF << 76) | 4 << 76
+    bits = bits & ~(0x3 << 62) | 2 << 62
+    text = f"{bits:032x}"
+    return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:]}"
+
+
+def prepare_create(
+    resource: ResourceType, obj: Obj, *, namespace: str, now: float, rng: random.Random
+) -> None:
+    """Fill a new object in place: names, identity, defaults, first status.
+
+    Raises StatusError 400 or 422.
+    """
+    strategy = resource.strategy
+    meta = sub(obj, "metadata")
+    drop_nulls(meta if strategy.has_schema or strategy.keeps_nulls else obj)
+    # Upstream's store drops what is no revision, such as "v1" in tests of clients.
+    version = str(meta.pop("resourceVersion", ""))
+    if version.isascii() and version.isdigit() and version.strip("0"):
+        raise errors.bad_request("resourceVersion should not be set on objects to be created")
+    for key in _SERVER_OWNED:
+        meta.pop(key, None)
+    if resource.namespaced:
+        if meta.get("namespace") not in (None, "", namespace):
+            raise errors.other_namespace()
+        meta["namespace"] = namespace
+    else:
+        meta.pop("namespace", None)
+    if not meta.get("name") and meta.get("generateName"):
+        meta["name"] = generate_name(meta["generateName"], rng)
+    meta["uid"] = new_uid(rng)
+    meta["creationTimestamp"] = rfc3339(now)
+    meta.pop("generation", None)
+    if strategy.has_generation:
+        meta["generation"] = 1
+    obj["kind"], obj["apiVersion"] = resource.kind, resource.group_version
+    if resource.subresource("status") is not None and not resource.strategy.has_first_status:
+        obj.pop("status", None)
+    complete_create(resource, obj)
+
+
+def check_namespace(resource: ResourceType, name: str, namespace: str, found: Obj | None) -> None:
+    """StatusError if a namespace, ``found`` or not, takes no new object of this name."""
+    if found is None:
+        raise errors.not_found("namespaces", "", namespace)
+    if dig(found, "status", "phase") != "Terminating" or resource.strategy.outlives_namespace:
+        return
+    why = f"unable to create new content in namespace {namespace} because it is being terminated"
+    error = errors.forbidden(resource.plural, resource.group, name, why)
+    cause = {
+        "reason": "NamespaceTerminating",
+        "message": f"namespace {namespace} is being terminated",
+        "field": "metadata.namespace",
+    }
+    raise errors.StatusError(
+        error.code, error.reason, error.message, {**(error.details or {}), "causes": [cause]}
+    )
+
+
+def complete_create(resource: ResourceType, obj: Obj) -> None:
+    """Complete a new object, which has its identity, in place; StatusError 422."""
+    strategy = resource.strategy
+    strategy.set_defaults(obj)
+    strategy.prepare_for_create(obj)
+    # The status of a custom resource is absent at first: its schema may want something in it.
+    if resource.subresource("status") is not None and not strategy.has_schema:
+        obj.setdefault("status", {})
+    _begin(resource, obj, None)
+    found = _check_metadata(resource, obj)
+    found += strategy.validate(obj) + strategy.validate_create(obj)
+    if found:
+        raise InvalidObjectError(resource, obj, None, found)
+
+
+def _check_metadata(resource: ResourceType, obj: Obj) -> list[FieldError]:
+    return check_metadata(
+        obj,
+        namespaced=resource.namespaced,
+        name_check=resource.strategy.validate_name,
+        is_builtin=bool(resource.schema),
+    )
+
+
+def prepare_update(
+    resource: ResourceType, new: Obj, old: Obj, *, subresource: str = "", is_given: bool = False
+) -> Obj:
+    """The object to store when ``old`` is replaced by ``new``; neither is changed.
+
+    It may share parts with ``old``.  Of a ``new`` one that ``is_given``, those members are used up
+    that are not those of ``old``.  Raises StatusError 400, 409 or 422.
+    """
+    strategy = resource.strategy
+    if subresource == "status":
+        # The rest stays as it is.
+        new = {part: new[part] for part in ("metadata", "status") if part in new}
+    keeps_nulls = strategy.has_schema or strategy.keeps_nulls
+    copied = copy_json if keeps_nulls else copy_without_nulls
+    if subresource == "binding":
+        # The server itself has made it of the old one, and nothing completes it.
+        out: Obj = {**new, "metadata": copied(new["metadata"])}
+    elif is_given:
+        out = {k: copied(v) if v is old.get(k) else v for k, v in new.items()}
+        if not keeps_nulls:
+            drop_nulls(out)
+    else:
+        out = copied(new)
+    meta, had = sub(out, "metadata"), old["metadata"]
+    drop_nulls(meta)
+    name = name_of(old)
+    if meta.get("uid") and meta["uid"] != had.get("uid"):
+        raise errors.conflict(
+            resource.plural,
+            resource.group,
+            name,
+            f"Precondition failed: UID in precondition: {meta['uid']}, "
+            f"UID in object meta: {had.get('uid')}",
+        )
+    if meta.get("resourceVersion") not in (None, "", had.get("resourceVersion")):
+        raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
+    if meta.get("name") not in (None, "", name):
+        raise errors.other_name(meta["name"], name)
+    if resource.namespaced and meta.get("namespace") not in (None, "", had.get("namespace")):
+        raise errors.other_namespace()
+    out["kind"], out["apiVersion"] = resource.kind, resource.group_version
+    meta.pop("selfLink", None)
+    if "managedFields" not in meta and "managedFields" in had:
+        meta["managedFields"] = copy_json(had["managedFields"])
+    for key in (
+        "name",
+        "namespace",
+        "uid",
+        "creationTimestamp",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "generation",
+        "generateName",
+        "resourceVersion",
+    ):
+        if key in had:
+            meta[key] = had[key]
+        else:
+            meta.pop(key, None)
+    if subresource == "status":
+        out = _status_update(resource, out, old)
+        if strategy.has_schema:
+            strategy.prepare_for_update(out, old)
+            strategy.set_defaults(out)
+    elif subresource == "binding":
+        return out
+    elif (part := resource.subresource(subresource)) is not None and part.update is not None:
+        return part.update(out, old)
+    else:
+        if resource.subresource("status") is not None:
+            if "status" in old:
+                out["status"] = copy_json(old["status"])
+            else:
+                out.pop("status", None)
+        if not subresource:
+            strategy.prepare_for_update(out, old)
+        strategy.set_defaults(out)
+        _begin(resource, out, old)
+        if strategy.has_generation and _intent(resource, out) != _intent(resource, old):
+            meta["generation"] = (had.get("generation") or 0) + 1
+    found: list[FieldError] = []
+    if meta != had:
+        found = _check_metadata(resource, out) + _new_finalizers(meta, had)
+    if subresource != "status" or strategy.has_schema:
+        wrong = strategy.validate(out)
+        if wrong:
+            # An object of an earlier release may have what is refused today, and has to go on.
+            before = strategy.validate(old)
+            found += [error for error in wrong if error not in before]
+        found += _immutable(strategy.immutable, out, old)
+        found += strategy.validate_update(out, old)
+    if found:
+        raise InvalidObjectError(resource, out, old, found)
+    return out
+
+
+def _new_finalizers(meta: Obj, had: Obj) -> list[FieldError]:
+    """Finalizers can only be added before the deletion."""
+    known = had.get("finalizers") or []
+    extra = sorted(f for f in meta.get("finalizers") or [] if f not in known)
+    if not extra or not had.get("deletionTimestamp"):
+        return []
+    text = (
+        "no new finalizers can be added if the object is being deleted, found new finalizers "
+        f"{string_list(extra)}"
+    )
+    return [fe.forbidden("metadata.finalizers", text)]
+
+
+def _immutable(fields: Iterable[Immutable], new: Obj, old: Obj) -> list[FieldError]:
+    out: list[FieldError] = []
+    for field, printed in fields:
+        value = dig(new, *field.split("."))
+        if value != dig(old, *field.split(".")):
+            out.append(fe.invalid(field, printed(value), fe.IMMUTABLE))
+    return out
+
+
+def _intent(resource: ResourceType, obj: Obj) -> Obj:
+    """Everything a user asks for; a status without a subresource is a field like others."""
+    left_out = ["metadata", "kind", "apiVersion"]
+    if resource.subresource("status") is not None:
+        left_out.append("status")
+    return {k: v for k, v in obj.items() if k not in left_out}
+
+
+def _status_update(resource: ResourceType, new: Obj, old: Obj) -> Obj:
+    """``old`` with the status of ``new``; of a built-in kind, they share the other fields."""
+    out: Obj = {**old, "metadata": {**old["metadata"]}}
+    if not resource.schema:
+        out = copy_json(old)
+    if "status" in new:
+        out["status"] = new["status"]
+    else:
+        out.pop("status", None)
+    for key in (*resource.strategy.status_metadata, "finalizers", "managedFields"):
+        if key in new["metadata"]:
+            out["metadata"][key] = new["metadata"][key]
+        else:
+            out["metadata"].pop(key, None)
+    return out
+
+
+class DeleteOptions(NamedTuple):
+    """A DELETE's body."""
+
+    grace_s: int | None = None
+    policy: str = ""
+    uid: str = ""
+    resource_version: str = ""
+    dry_run: bool = False
+
+
+class Deletion(NamedTuple):
+    """What to do: remove now, or store ``obj`` (None: nothing changed) and wait."""
+
+    remove: bool
+    obj: Obj | None
+
+
+def delete_options(body: Any) -> DeleteOptions:
+    """Read DeleteOptions; StatusError 400/422 for a bad one."""
+    if not isinstance(body, dict):
+        return DeleteOptions()
+    grace = body.get("gracePeriodSeconds")
+    if grace is not None and (not isinstance(grace, int) or isinstance(grace, bool)):
+        raise errors.bad_request("gracePeriodSeconds must be an integer")
+    policy = body.get("propagationPolicy") or ""
+    if not policy and body.get("orphanDependents"):
+        policy = "Orphan"
+    if policy not in ("", "Background", "Foreground", "Orphan"):
+        known = ("Foreground", "Background", "Orphan", "nil")
+        raise errors.invalid(
+            "DeleteOptions",
+            "meta.k8s.io",
+            "",
+            [fe.not_supported("propagationPolicy", policy, known)],
+        )
+    conditions = body.get("preconditions") or {}
+    return DeleteOptions(
+        grace,
+        policy,
+        str(conditions.get("uid") or ""),
+        str(conditions.get("resourceVersion") or ""),
+        bool(body.get("dryRun")),
+    )
+
+
+def plan_delete(resource: ResourceType, old: Obj, options: DeleteOptions, now: float) -> Deletion:
+    """Decide what a DELETE does to an object.  Raises StatusError 409 for failed preconditions."""
+    meta = old["metadata"]
+    for asked, have, what in (
+        (options.uid, meta.get("uid"), "UID"),
+        (options.resource_version, meta.get("resourceVersion"), "ResourceVersion"),
+    ):
+        if asked and asked != have:
+            raise errors.conflict(
+                resource.plural,
+                resource.group,
+                name_of(old),
+                f"Precondition failed: {what} in precondition: {asked}, "
+                f"{what} in object meta: {have}",
+            )
+    finalizers = [f for f in meta.get("finalizers") or [] if f not in (FOREGROUND, ORPHAN)]
+    kept = [f for f in meta.get("finalizers") or [] if f in (FOREGROUND, ORPHAN)]
+    if options.policy == "Foreground":
+        kept = [FOREGROUND]
+    elif options.policy == "Orphan":
+        kept = [ORPHAN]
+    elif options.policy == "Background":
+        kept = []
+    finalizers += kept
+    strategy = resource.strategy
+    grace = strategy.grace_period_s(old, options.grace_s)
+    if not finalizers and grace == 0 and not _spec_finalizers(resource, old):
+        return Deletion(True, None)
+    out: Obj = copy_json(old)
+    new = out["metadata"]
+    if finalizers:
+        new["finalizers"] = finalizers
+    else:
+        new.pop("finalizers", None)
+    before = meta.get("deletionGracePeriodSeconds")
+    if not meta.get("deletionTimestamp"):
+        new["deletionTimestamp"] = rfc3339(now + grace)
+        new["deletionGracePeriodSeconds"] = grace
+        if "generation" in new:
+            new["generation"] += 1
+    elif before is not None and grace < before and options.grace_s is not None:
+        new["deletionTimestamp"] = rfc3339(now + grace)
+        new["deletionGracePeriodSeconds"] = grace
+    strategy.prepare_for_delete(out)
+    return Deletion(False, None if out == old else out)
+
+
+def finished(resource: ResourceType, obj: Obj) -> bool:
+    """Whether a terminating object can be removed: no finalizer or grace period is left."""
+    meta = obj["metadata"]
+    if not meta.get("deletionTimestamp") or meta.get("finalizers"):
+        return False
+    if _spec_finalizers(resource, obj):
+        return False
+    return meta.get("deletionGracePeriodSeconds") in (0, None)
+
+
+def _spec_finalizers(resource: ResourceType, obj: Obj) -> list[Any]:
+    return items(obj, "spec", "finalizers") if resource.strategy.has_spec_finalizers else []

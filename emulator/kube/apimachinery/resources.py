@@ -1,0 +1,308 @@
+"""The record of a resource type: its names, and what the API server does with its objects.
+
+Discovery, routes, tables, defaults, validation and storage are all made from these records.  The
+built-in ones stand in ``emulator/kube/apimachinery/kinds``, a file each; a CustomResourceDefinition
+becomes one for each of its versions.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery.columns import NAME_AND_AGE
+from podwire.emulator.kube.apimachinery.names import dns1123_subdomain
+from podwire.emulator.kube.apimachinery.status import no_such_path
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from typing import Protocol
+
+    from podwire.emulator.kube.apimachinery.columns import Printer
+    from podwire.emulator.kube.apimachinery.fielderrors import FieldError
+    from podwire.emulator.kube.apimachinery.names import NameCheck
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.shapes import Shapes
+
+    class Lookup(Protocol):
+        """Finds other stored objects, which are not to be changed."""
+
+        def __call__(self, resource: ResourceType, namespace: str, name: str) -> Obj | None: ...
+
+        def all(self, resource: ResourceType) -> Iterable[Obj]:
+            """Those of a kind, of all namespaces."""
+
+    class User(Protocol):
+        """The user of a request."""
+
+        @property
+        def name(self) -> str: ...
+        @property
+        def groups(self) -> Sequence[str]: ...
+
+
+ALL_VERBS: Final = (
+    "create", "delete", "deletecollection", "get", "list", "patch", "update", "watch",
+)  # fmt: skip
+CREATE_ONLY: Final = ("create",)
+READ_WRITE: Final = ("get", "patch", "update")
+# The category behind ``kubectl get all``.
+ALL: Final = ("all",)
+
+
+class Subresource(NamedTuple):
+    """``pods/log``: its own kind and group-version where they differ from the parent's.
+
+    ``update(new, old)`` is the object to store for one that changes a part of it only; it raises
+    StatusError.
+    """
+
+    name: str
+    verbs: tuple[str, ...]
+    kind: str = ""
+    group: str = ""
+    version: str = ""
+    update: Callable[[Obj, Obj], Obj] | None = None
+
+
+STATUS: Final = Subresource("status", READ_WRITE)
+SCALE: Final = Subresource("scale", READ_WRITE, "Scale", "autoscaling", "v1")
+
+
+def proxy(kind: str) -> Subresource:
+    """The subresource that passes requests on to the object itself."""
+    verbs = ("create", "delete", "get", "patch", "update")
+    return Subresource("proxy", verbs, f"{kind}ProxyOptions")
+
+
+class Immutable(NamedTuple):
+    """A field that keeps its value: its path, and how Go prints a refused value of its type."""
+
+    field: str
+    printed: Callable[[Any], Any] = lambda value: value
+
+
+def _nothing(*_: Any) -> None:
+    """No change."""
+
+
+def _no_errors(*_: Any) -> list[FieldError]:
+    return []
+
+
+def _no_advice(_: Obj) -> list[str]:
+    return []
+
+
+def _no_paths(_: Obj) -> tuple[tuple[str | int, ...], ...]:
+    return ()
+
+
+def _no_fields(_: Obj) -> dict[str, Any]:
+    return {}
+
+
+def _no_grace(_: Obj, __: int | None) -> int:
+    return 0
+
+
+class OtherVersion(NamedTuple):
+    """A version in which the same objects are served, too."""
+
+    version: str
+    schema: str
+    to_storage: Callable[[Obj], Obj]
+    from_storage: Callable[[Obj], Obj]
+
+
+class Strategy(NamedTuple):
+    """What happens to the objects of a kind (pkg/registry/*/*/strategy.go).
+
+    A new object goes through ``set_defaults``, ``prepare_for_create``, ``begin``, ``validate``,
+    ``validate_create`` and ``admit``; a changed one through ``prepare_for_update``,
+    ``set_defaults``, ``begin``, ``validate``, ``immutable`` and ``validate_update``.
+    Functions that return nothing change their first argument in place.
+    """
+
+    # What is wrong with a name.
+    validate_name: NameCheck = dns1123_subdomain
+    set_defaults: Callable[[Obj], None] = _nothing
+    # Sets the first status, where that is not {}; what the client sent as status is gone by then,
+    # unless ``has_first_status``.
+    prepare_for_create: Callable[[Obj], None] = _nothing
+    # Whether a client creates the object together with its status, as kubelets do with their Node.
+    has_first_status: bool = False
+    # (new, old): takes over what an update may leave out.
+    prepare_for_update: Callable[[Obj, Obj], None] = _nothing
+    # (new, old or None): completes a defaulted object; its errors are reported without any others.
+    begin: Callable[[Obj, Obj | None], list[FieldError]] = _no_errors
+    validate: Callable[[Obj], list[FieldError]] = _no_errors
+    # Warnings about a valid object, for its author.
+    advise: Callable[[Obj], list[str]] = _no_advice
+    # What only a new object has to fulfil.
+    validate_create: Callable[[Obj], list[FieldError]] = _no_errors
+    # (new, old)
+    validate_update: Callable[[Obj, Obj], list[FieldError]] = _no_errors
+    immutable: tuple[Immutable, ...] = ()
+    # Completes or refuses (StatusError 403) a new object by looking at others, as the default
+    # admission plug-ins do.
+    admit: Callable[[Obj, Lookup, random.Random], None] = _nothing
+    # (new object, user): writes who has asked for it.
+    note_user: Callable[[Obj, Obj], None] | None = None
+    # Whether a schema defines the kind: nulls may be values, and a status has to fulfil it, too.
+    has_schema: bool = False
+    # Whether its checks compile or run what users wrote: schemas, patterns, expressions.
+    is_programmable: bool = False
+    # Whether it has a part of free form, in which nulls are values as well.
+    keeps_nulls: bool = False
+    # The types of such a kind (schemashapes.py).
+    types: Callable[[], Shapes] | None = None
+    # The fields of an object that its schema does not have, as keys and indexes.
+    unknown_fields: Callable[[Obj], tuple[tuple[str | int, ...], ...]] = _no_paths
+    # Whether metadata.generation counts the changes of what is wanted.
+    has_generation: bool = False
+    # Members of metadata that a write to ``/status`` may change.
+    status_metadata: tuple[str, ...] = ("annotations", "labels")
+    # What field selectors may name beside name and namespace; false and 0 are values, None is "".
+    selectable_fields: Callable[[Obj], dict[str, Any]] = _no_fields
+    # Whether a PUT may leave out which version it replaces.
+    allow_unconditional_update: bool = True
+    # Whether a PUT creates what is not there.
+    allow_create_on_update: bool = False
+    # Whether the answer to DELETE is the object and not a Status.
+    return_deleted_object: bool = False
+    # Names that cannot be deleted.
+    immortal: tuple[str, ...] = ()
+    # (object, the seconds asked for): how long a deleted object has to end.
+    grace_period_s: Callable[[Obj, int | None], int] = _no_grace
+    # Changes an object whose deletion has to wait.
+    prepare_for_delete: Callable[[Obj], None] = _nothing
+    # Whether ``spec.finalizers``, emptied by the finalize subresource, hold up a deletion as well.
+    has_spec_finalizers: bool = False
+    # Whether new objects are taken by a namespace that is being terminated.
+    outlives_namespace: bool = False
+    # How long an object is kept after its last change; 0 is for ever.
+    ttl_s: int = 0
+    # Whether the objects are what nodes measure at the time of the request.
+    is_measured: bool = False
+    # The answer to a kind that is not stored: the status of what was asked.
+    review: Callable[[Obj, User], Obj] | None = None
+
+
+class ResourceType(NamedTuple):
+    """One resource of one group and version."""
+
+    group: str
+    version: str
+    kind: str
+    plural: str
+    namespaced: bool = True
+    short_names: tuple[str, ...] = ()
+    categories: tuple[str, ...] = ()
+    verbs: tuple[str, ...] = ALL_VERBS
+    subresources: tuple[Subresource, ...] = ()
+    # The type in ``shapes``, ``apps.v1.Deployment``; "" where upstream has none.
+    schema: str = ""
+    storage: str = ""
+    printer: Printer = NAME_AND_AGE
+    singular_name: str = ""
+    storage_version: str = ""
+    other_versions: tuple[OtherVersion, ...] = ()
+    # None where this version is the one that is stored.
+    to_storage: Callable[[Obj], Obj] | None = None
+    from_storage: Callable[[Obj], Obj] | None = None
+    # Has a webhook convert these objects, which ``from_storage`` needs then.
+    prepare: Callable[[Iterable[Obj]], Awaitable[None]] | None = None
+    strategy: Strategy = Strategy()
+
+    @property
+    def singular(self) -> str:
+        """``deployment``."""
+        return self.singular_name or self.kind.lower()
+
+    @property
+    def group_version(self) -> str:
+        """``apps/v1``, ``v1`` for the core group."""
+        return f"{self.group}/{self.version}" if self.group else self.version
+
+    @property
+    def group_resource(self) -> str:
+        """``deployments.apps``, ``pods`` in the core group."""
+        return f"{self.plural}.{self.group}" if self.group else self.plural
+
+    @property
+    def directory(self) -> str:
+        """The name below ``/registry/`` in etcd; a few are older than their resource's name.
+
+        With a slash in front it is a whole key: the resource is kept where others keep it too, with
+        ``storage_version`` as its apiVersion.
+        """
+        return self.storage or self.plural
+
+    @property
+    def stored(self) -> bool:
+        """False for what is only answered: bindings, reviews and measurements."""
+        is_answered = self.strategy.review is not None or self.strategy.is_measured
+        return not is_answered and self.verbs != CREATE_ONLY
+
+    def versions(self) -> tuple[ResourceType, ...]:
+        """This resource in each of its versions."""
+        first = self._replace(other_versions=())
+        return (self, *(first._replace(**other._asdict()) for other in self.other_versions))
+
+    def subresource(self, name: str) -> Subresource | None:
+        """The subresource of that name, None if there is none."""
+        for each in self.subresources:
+            if each.name == name:
+                return each
+        return None
+
+
+class Registry:
+    """The served resources in discovery order; changes at run time are allowed."""
+
+    def __init__(self, types: Iterable[ResourceType] = ()) -> None:
+        """``types`` are served in all of their versions."""
+        self._types: dict[tuple[str, str, str], ResourceType] = {}
+        self.generation = 0
+        for resource in types:
+            for version in resource.versions():
+                self.add(version)
+
+    def add(self, resource: ResourceType) -> None:
+        """Serve a resource; replaces one of the same group, version and plural."""
+        self._types[resource.group, resource.version, resource.plural] = resource
+        self.generation += 1
+
+    def remove(self, resource: ResourceType) -> None:
+        """Stop serving a resource; an unknown one is ignored."""
+        self._types.pop((resource.group, resource.version, resource.plural), None)
+        self.generation += 1
+
+    def find(self, group: str, version: str, plural: str) -> ResourceType | None:
+        """The resource of a path, None if it is not served."""
+        return self._types.get((group, version, plural))
+
+    def get(self, group: str, version: str, plural: str) -> ResourceType:
+        """The resource of a path; StatusError 404 if it is not served."""
+        found = self.find(group, version, plural)
+        if found is None:
+            raise no_such_path()
+        return found
+
+    def all(self) -> tuple[ResourceType, ...]:
+        """Every resource, in discovery order."""
+        return tuple(self._types.values())
+
+    def groups(self) -> dict[str, list[str]]:
+        """Group → its versions, in discovery order; the core group is ""."""
+        out: dict[str, list[str]] = {}
+        for group, version, _ in tuple(self._types):
+            versions = out.setdefault(group, [])
+            if version not in versions:
+                versions.append(version)
+        return out
+
+    def resources(self, group: str, version: str) -> list[ResourceType]:
+        """The resources of one group and version."""
+        return [r for r in self.all() if r.group == group and r.version == version]

@@ -1,0 +1,144 @@
+"""A kubelet's client: its writes about pods go together while the API server is busy.
+
+A request of its own costs both sides as much as the write in it, and a process that wakes for each
+answer works with cold caches.  So there is one lane for these writes: what comes while one is on
+its way goes with the next request, see ``apiserver/batches.py``.  Heartbeats never wait in it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgpack
+
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.kube.client.rest import RawResponse, RestClient
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.kube.client.config import KubeConfig
+
+BATCH_PATH: Final = "/batch"
+BATCH_TYPE: Final = "application/vnd.podwire.requests+msgpack"
+# Method and path of what may be in a batch.  None of these has an answer that lasts.
+BATCHED: Final = re.compile(
+    r"PATCH /api/v1/namespaces/[^/]+/pods/[^/]+/status"
+    r"|DELETE /api/v1/namespaces/[^/]+/pods/[^/]+"
+    r"|POST /api/v1/namespaces/[^/]+/serviceaccounts/[^/]+/token"
+)
+# Requests of a batch, which take the server some 20 ms; one with a larger body goes alone.
+MAX_REQUESTS: Final = 32
+MAX_BODY_BYTES: Final = 32 * 1024
+# A server that takes longer to answer is busy: the next request waits so many times as long for
+# others to join it.
+BUSY_S: Final = 0.02
+REST_FACTOR: Final = 4.0
+MAX_REST_S: Final = 0.5
+
+
+class _Write(NamedTuple):
+    method: str
+    path: str
+    headers: Mapping[str, str]
+    data: bytes
+    answer: asyncio.Future[RawResponse]
+
+
+class BatchingClient(RestClient):
+    """The same verbs, answers and errors; servers that know no batches get single requests."""
+
+    def __init__(self, config: KubeConfig, **options: Any) -> None:
+        """See ``RestClient``."""
+        super().__init__(config, **options)
+        # Each belongs to a pod's worker that waits for it, so there are no more than of those.
+        self._writes: deque[_Write] = deque()
+        self._sending: asyncio.Task[None] | None = None
+        self._has_batches = True
+
+    async def close(self) -> None:
+        """See ``RestClient``."""
+        if self._sending is not None:
+            self._sending.cancel()
+        await super().close()
+
+    async def _exchange(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, str] | None,
+        data: bytes | None,
+        headers: Mapping[str, str] | None,
+    ) -> RawResponse:
+        if (
+            params
+            or not (data and headers and self._has_batches)
+            or len(data) > MAX_BODY_BYTES
+            or not BATCHED.fullmatch(f"{method} {path}")
+        ):
+            return await super()._exchange(method, path, params, data, headers)
+        loop = asyncio.get_running_loop()
+        write = _Write(method, path, headers, data, loop.create_future())
+        self._writes.append(write)
+        if self._sending is None:
+            self._sending = loop.create_task(self._send_all(), name="client.batches")
+        return await write.answer
+
+    async def _send_all(self) -> None:
+        now = asyncio.get_running_loop().time
+        writes: list[_Write] = []
+        try:
+            while self._writes:
+                taken = [
+                    self._writes.popleft() for _ in range(min(len(self._writes), MAX_REQUESTS))
+                ]
+                # Whoever has given up must not be overtaken by what he no longer wants.
+                writes = [write for write in taken if not write.answer.done()]
+                began_s = now()
+                await self._answer(writes)
+                if (took_s := now() - began_s) > BUSY_S and len(self._writes) < MAX_REQUESTS:
+                    await asyncio.sleep(min(REST_FACTOR * took_s, MAX_REST_S))
+        finally:
+            self._sending = None
+            for write in (*writes, *self._writes):
+                write.answer.cancel()
+            self._writes.clear()
+
+    async def _answer(self, writes: Sequence[_Write]) -> None:
+        """Give each its answer, or the error of the request."""
+        try:
+            answers = await self._together(writes) if len(writes) > 1 else None
+            for number, (method, path, headers, data, waiting) in enumerate(writes):
+                if answers is None:
+                    answer = await super()._exchange(method, path, None, data, headers)
+                else:
+                    answer = answers[number]
+                if not waiting.done():
+                    waiting.set_result(answer)
+        except Exception as error:  # it is raised where the writes are waited for
+            for write in writes:
+                if not write.answer.done():
+                    write.answer.set_exception(error)
+
+    async def _together(self, writes: Sequence[_Write]) -> list[RawResponse] | None:
+        """The answers; None if the server has refused the batch as a whole, and done nothing."""
+        if not self._has_batches:
+            return None
+        body = msgpack.packb(
+            [(w.method, w.path, w.headers["Content-Type"], w.data) for w in writes]
+        )
+        whole = await super()._exchange(
+            "POST", BATCH_PATH, None, body, {"Content-Type": BATCH_TYPE}
+        )
+        if whole.status != 200:
+            self._has_batches = whole.status not in (403, 404)
+            return None
+        try:
+            pairs = zip(writes, msgpack.unpackb(whole.body), strict=True)
+            return [RawResponse(*answer) for _, answer in pairs]
+        except (ValueError, TypeError) as error:
+            text = f"API server {self.config.server}: invalid batch response: {error}"
+            raise ApiUnreachableError(text, sent=True) from None

@@ -1,0 +1,1 @@
+"""asyncio transports, streams and HTTP over the emulated stack."""

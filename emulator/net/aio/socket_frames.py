@@ -1,0 +1,104 @@
+"""The frames between a program of this machine and the emulated sockets that it uses.
+
+Each connection carries one socket.  A frame is its kind (1 byte), the length of its data (4 bytes,
+big endian) and the data.  The first frame of each end is a HEAD: a request, and its answer.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgpack
+
+from podwire.emulator.base.errors import PeerError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+HEAD_BYTES: Final = 5
+# The longest data of one frame; what is written at once can be longer.
+MAX_DATA: Final = 256 * 1024
+
+
+class Kind(IntEnum):
+    """What a frame carries; all but DATA and END have a msgpack value."""
+
+    # A request or its answer, a map.
+    HEAD = 0
+    # Bytes of a TCP connection.
+    DATA = 1
+    # The sender writes no more; it still reads.
+    END = 2
+    # The connection failed: an error number and its text.
+    RESET = 3
+    # Address, port and bytes of one datagram.
+    DATAGRAM = 4
+    # A listening socket has a new connection: its number, and the addresses of both ends.
+    ACCEPTED = 5
+
+
+class Frame(NamedTuple):
+    """A frame that was received."""
+
+    kind: Kind
+    data: bytes
+
+    def value(self) -> Any:
+        """The msgpack value in it; PeerError if there is none."""
+        try:
+            return msgpack.unpackb(self.data)
+        except (ValueError, msgpack.UnpackException) as error:
+            raise PeerError(f"frame is not msgpack: {error}") from None
+
+
+def frame_head(data: bytes) -> tuple[Kind, int]:
+    """The kind of a frame and the length of its data; PeerError if there is no such frame."""
+    length = int.from_bytes(data[1:HEAD_BYTES], "big")
+    if data[0] >= len(Kind) or length > MAX_DATA:
+        raise PeerError(f"invalid socket frame: kind {data[0]}, {length} bytes")
+    return Kind(data[0]), length
+
+
+def frame(kind: Kind, value: Any) -> bytes:
+    """A frame with a msgpack value."""
+    data: bytes = msgpack.packb(value)
+    return _head(kind, len(data)) + data
+
+
+END: Final = bytes((Kind.END, 0, 0, 0, 0))
+
+
+def data_frames(data: bytes | bytearray | memoryview) -> Iterator[bytes | memoryview]:
+    """What to write for bytes of a connection."""
+    view = memoryview(data).cast("B")
+    for begin in range(0, len(view), MAX_DATA):
+        part = view[begin : begin + MAX_DATA]
+        yield _head(Kind.DATA, len(part))
+        yield part
+
+
+def _head(kind: Kind, length: int) -> bytes:
+    return bytes((kind,)) + length.to_bytes(4, "big")
+
+
+class FrameReader:
+    """Finds the frames in what is received, in any pieces."""
+
+    def __init__(self) -> None:
+        self._rest = bytearray()
+
+    def feed(self, data: bytes) -> list[Frame]:
+        """The frames that are complete now; PeerError if the bytes are none."""
+        self._rest += data
+        rest, begin, frames = self._rest, 0, []
+        with memoryview(rest) as view:
+            while len(view) - begin >= HEAD_BYTES:
+                kind, length = frame_head(bytes(view[begin : begin + HEAD_BYTES]))
+                end = begin + HEAD_BYTES + length
+                if end > len(view):
+                    break
+                frames.append(Frame(kind, bytes(view[begin + HEAD_BYTES : end])))
+                begin = end
+        del rest[:begin]
+        return frames

@@ -1,0 +1,91 @@
+"""How a node's programs reach servers that have no emulated kernel: the API server and etcd."""
+
+from __future__ import annotations
+
+import contextlib
+import weakref
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
+
+if TYPE_CHECKING:
+    import asyncio
+    import ssl as ssl_module
+    from collections.abc import Callable, Iterable
+
+    from podwire.emulator.net.aio.stack import StackNetwork
+
+    P = TypeVar("P", bound=asyncio.BaseProtocol)
+
+
+class Server(NamedTuple):
+    """A server's real address, and the emulated one where the gateway passes connections on.
+
+    ``socket`` is the path of a unix socket where it serves the same without TLS, if there is one.
+    """
+
+    host: str
+    host_port: int
+    ip: str
+    port: int
+    socket: str = ""
+
+
+class ServerNetwork:
+    """Connects to servers by their real addresses, over the emulated network.
+
+    If ``is_emulated`` is False for a server's emulated address, the host's network is used, and
+    for unknown servers always.
+    """
+
+    def __init__(
+        self,
+        network: StackNetwork,
+        servers: Iterable[Server],
+        is_emulated: Callable[[str], bool],
+    ) -> None:
+        self._network = network
+        self._servers = {(server.host, server.host_port): server for server in servers}
+        self._is_emulated = is_emulated
+        # Connections over the host's network, with the server's emulated address.
+        self._direct: weakref.WeakKeyDictionary[asyncio.Transport, str] = (
+            weakref.WeakKeyDictionary()
+        )
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return self._network.loop
+
+    async def create_connection(
+        self,
+        factory: Callable[[], P],
+        host: str,
+        port: int,
+        *,
+        ssl: ssl_module.SSLContext | None = None,
+        server_hostname: str | None = None,
+    ) -> tuple[asyncio.Transport, P]:
+        """As asyncio's; certificates are checked for the real address."""
+        if ssl is not None and server_hostname is None:
+            server_hostname = host
+        server = self._servers.get((host, port))
+        if server is not None and self._is_emulated(server.ip):
+            return await self._network.create_connection(
+                factory, server.ip, server.port, ssl=ssl, server_hostname=server_hostname
+            )
+        if server is not None and server.socket:
+            # It is not there while the server starts again: then its port lets clients wait.
+            with contextlib.suppress(OSError):
+                transport, protocol = await self.loop.create_unix_connection(factory, server.socket)
+                self._direct[transport] = server.ip
+                return transport, protocol
+        transport, protocol = await self.loop.create_connection(
+            factory, host, port, ssl=ssl, server_hostname=server_hostname
+        )
+        if server is not None:
+            self._direct[transport] = server.ip
+        return transport, protocol
+
+    def close_direct(self) -> None:
+        """Close the host's connections to servers that are reached by the emulated network now."""
+        for transport, ip in list(self._direct.items()):
+            if self._is_emulated(ip):
+                transport.abort()

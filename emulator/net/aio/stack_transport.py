@@ -1,0 +1,382 @@
+"""asyncio transports over the emulated TCP and UDP sockets.
+
+The connection's send queue stands for the socket buffer of a real kernel: it takes SEND_BUFFER
+bytes, what is beyond counts as the transport's own write buffer.  If a protocol pauses reading, the
+receive window closes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import itertools
+import operator
+import os
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.usage import current_usage
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.aio.asyncio_network import feed
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.tcp_state import State
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.net.stack.sock.tcp import TcpConnection
+    from podwire.emulator.net.stack.sock.udp import UdpSocket
+
+    Bytes = bytes | bytearray | memoryview
+
+# What one connection's send queue takes before the transport counts it as its write buffer; between
+# Linux's tcp_wmem default (16 KiB) and maximum (4 MiB), and the size of the receive window it
+# fills.
+SEND_BUFFER: Final = 512 * 1024
+MAX_SEND_BUFFER: Final = 4 * 1024 * 1024
+HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
+MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
+_USAGE: Final = operator.attrgetter("usage")
+
+
+def error_of(number: int, text: str = "") -> OSError:
+    """The OSError of an errno with the text a stock transport gives."""
+    return OSError(number, text or os.strerror(number))
+
+
+def address_of(endpoint: Endpoint) -> tuple[str, int]:
+    """``(host, port)`` as asyncio shows addresses."""
+    return format_ip(endpoint.ip), endpoint.port
+
+
+MAX_PORT = 65535
+
+
+def endpoint_of(address: tuple[str, int]) -> Endpoint:
+    """The endpoint of a literal ``(host, port)``; OSError EINVAL if it is none."""
+    if not 0 <= address[1] <= MAX_PORT:
+        raise OSError(errno.EINVAL, f"port must be 0-{MAX_PORT}")
+    try:
+        return Endpoint(parse_ip(address[0] or "0.0.0.0"), address[1])
+    except UsageError as error:
+        raise OSError(errno.EINVAL, str(error)) from None
+
+
+class Pumps:
+    """The transports of a network that have news for their protocols.
+
+    One callback of the loop serves them all, and reads the processor's clock once for each program.
+    """
+
+    __slots__ = ("_due", "loop")
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
+        self._due: list[StackTransport] = []
+
+    def add(self, transport: StackTransport) -> None:
+        """Have ``pump`` called soon."""
+        if not self._due:
+            self.loop.call_soon(self._run)
+        self._due.append(transport)
+
+    def _run(self) -> None:
+        due, self._due = self._due, []
+        for usage, transports in itertools.groupby(due, _USAGE):
+            if usage is None:
+                _pump_each(transports)
+            else:
+                usage.call(_pump_each, transports)
+
+
+def _pump_each(transports: Iterable[StackTransport]) -> None:
+    for transport in transports:
+        transport.pump()
+
+
+class StackTransport(asyncio.Transport):
+    """A TCP connection as asyncio's Transport."""
+
+    # Lets loop.start_tls() run TLS over it.
+    _start_tls_compatible = True
+
+    def __init__(
+        self,
+        pumps: Pumps,
+        connection: TcpConnection,
+        protocol: asyncio.BaseProtocol,
+        server: object | None = None,
+    ) -> None:
+        super().__init__(
+            {
+                "peername": address_of(connection.remote),
+                "sockname": address_of(connection.local),
+                "socket": None,
+                "sslcontext": None,
+            }
+        )
+        self._loop = pumps.loop
+        self._pumps = pumps
+        self._connection = connection
+        self._protocol = protocol
+        self._server = server
+        self._scheduled = True  # nothing comes before connection_made
+        self._reading = True
+        self._closing = False
+        self._lost = False
+        self._eof_given = False
+        self._eof_written = False
+        self._writing_paused = False
+        self.usage = current_usage()
+        self._high = HIGH_WATER
+        self._low = HIGH_WATER // 4
+        connection.snd.nodelay = True  # as asyncio sets TCP_NODELAY
+        connection.notify = self._wake
+
+    def __repr__(self) -> str:
+        return f"<StackTransport {self._connection!r}>"
+
+    def start(self) -> None:
+        """Call ``connection_made``, then deliver what is already there."""
+        self._loop.call_soon(self._made)
+
+    def _made(self) -> None:
+        self._scheduled = False
+        self._protocol.connection_made(self)
+        self._wake()
+
+    # -- reading -------------------------------------------------------------------------------
+
+    def _wake(self) -> None:
+        if not self._scheduled and not self._lost:
+            self._scheduled = True
+            self._pumps.add(self)
+
+    def pump(self) -> None:
+        """Tell the protocol of everything that changed since the last iteration of the loop."""
+        self._scheduled = False
+        if self._lost:
+            return
+        try:
+            self._notify_protocol()
+        except Exception as error:  # the boundary: a protocol's bug ends its own connection only
+            self._loop.call_exception_handler(
+                {
+                    "message": "Fatal error: a protocol's callback failed.",
+                    "exception": error,
+                    "transport": self,
+                    "protocol": self._protocol,
+                }
+            )
+            self._force_close(error)
+
+    def _notify_protocol(self) -> None:
+        connection = self._connection
+        if self._reading and not self._closing:
+            data = connection.read()
+            if data:
+                feed(self._protocol, data, lambda: self._lost)
+        if self._reading and not self._closing and connection.eof and not self._eof_given:
+            self._eof_given = True
+            keep_open = self._protocol.eof_received()  # type: ignore[attr-defined]
+            if not keep_open:
+                self.close()
+        if connection.state is State.CLOSED and connection.error and not self._closing:
+            # An orderly end is reported by eof above, and by connection_lost once we close too.
+            self._finish(error_of(connection.error))
+        elif self._writing_paused and self.get_write_buffer_size() <= self._low:
+            self._writing_paused = False
+            connection.wants_write_space = False
+            self._protocol.resume_writing()
+
+    def is_reading(self) -> bool:
+        return self._reading and not self._closing
+
+    def pause_reading(self) -> None:
+        """Leave data in the receive buffer: the window closes as it fills."""
+        self._reading = False
+
+    def resume_reading(self) -> None:
+        if not self._reading and not self._closing:
+            self._reading = True
+            self._wake()
+
+    # -- writing -------------------------------------------------------------------------------
+
+    def write(self, data: Bytes) -> None:
+        if self._eof_written:
+            raise RuntimeError("Cannot call write() after write_eof()")
+        if not data or self._closing or self._lost:
+            return
+        self._connection.send(data)
+        if self._connection.send_queue > SEND_BUFFER:
+            self._maybe_pause()
+
+    def writelines(self, list_of_data: Iterable[Bytes]) -> None:
+        self.write(b"".join(list_of_data))
+
+    def _maybe_pause(self) -> None:
+        if not self._writing_paused and self.get_write_buffer_size() > self._high:
+            self._writing_paused = True
+            self._connection.wants_write_space = True
+            self._protocol.pause_writing()
+
+    def get_write_buffer_size(self) -> int:
+        """Bytes written beyond what the socket's own send buffer takes."""
+        beyond = self._connection.send_queue - SEND_BUFFER
+        if beyond <= 0:
+            return 0
+        # It grows with what may be on its way.
+        sender = self._connection.snd
+        more = min(sender.cc.cwnd, sender.max_window, MAX_SEND_BUFFER) - SEND_BUFFER
+        return max(0, beyond - max(0, more))
+
+    def get_write_buffer_limits(self) -> tuple[int, int]:
+        return self._low, self._high
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        if high is None:
+            high = HIGH_WATER if low is None else 4 * low
+        if low is None:
+            low = high // 4
+        if not high >= low >= 0:
+            raise ValueError(f"high ({high!r}) must be >= low ({low!r}) must be >= 0")
+        self._high, self._low = high, low
+        self._maybe_pause()
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        if self._closing or self._eof_written:
+            return
+        self._eof_written = True
+        self._connection.shutdown()
+
+    # -- ending --------------------------------------------------------------------------------
+
+    def keep_alive(self, idle_s: float, interval_s: float, count: int) -> None:
+        """See ``TcpConnection.keep_alive``; asyncio sets it on the socket itself."""
+        self._connection.keep_alive(idle_s, interval_s, count, now=self._loop.time())
+
+    def is_closing(self) -> bool:
+        return self._closing or self._lost
+
+    def close(self) -> None:
+        """Send what was written, then FIN; with unread data it becomes a reset, as in Linux."""
+        if self._closing or self._lost:
+            return
+        self._closing = True
+        self._connection.close(now=self._loop.time())
+        self._loop.call_soon(self._finish, None)
+
+    def abort(self) -> None:
+        """Reset the connection at once."""
+        self._force_close(None)
+
+    def _force_close(self, error: Exception | None) -> None:
+        # asyncio's TLS calls this when a handshake fails.
+        if self._lost:
+            return
+        self._closing = True
+        self._connection.abort()
+        self._loop.call_soon(self._finish, error)
+
+    def _finish(self, error: Exception | None) -> None:
+        if self._lost:
+            return
+        self._lost = True
+        self._closing = True
+        self._connection.close(now=self._loop.time())
+        if self._writing_paused:
+            self._writing_paused = False
+        server = self._server
+        if server is not None:
+            self._server = None
+            server._detach(self)  # type: ignore[attr-defined]
+        self._protocol.connection_lost(error)
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return self._protocol
+
+
+class StackDatagramTransport(asyncio.DatagramTransport):
+    """A UDP socket as asyncio's DatagramTransport."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        sock: UdpSocket,
+        protocol: asyncio.DatagramProtocol,
+    ) -> None:
+        extra: dict[str, Any] = {"sockname": address_of(sock.local), "socket": None}
+        if sock.remote is not None:
+            extra["peername"] = address_of(sock.remote)
+        super().__init__(extra)
+        self._loop = loop
+        self._socket = sock
+        self._protocol = protocol
+        self._scheduled = False
+        self._closing = False
+        sock.notify = self._wake
+        loop.call_soon(self._made)
+
+    def _made(self) -> None:
+        self._protocol.connection_made(self)
+        self._wake()
+
+    def _wake(self) -> None:
+        if not self._scheduled and not self._closing:
+            self._scheduled = True
+            self._loop.call_soon(self._pump)
+
+    def _pump(self) -> None:
+        self._scheduled = False
+        if self._closing:
+            return
+        error = self._socket.take_error()
+        if error:
+            self._protocol.error_received(error_of(error))
+        for _ in range(MAX_DATAGRAMS_PER_TURN):
+            datagram = None if self.is_closing() else self._socket.receive()
+            if datagram is None:
+                return
+            self._protocol.datagram_received(datagram.data, address_of(datagram.source))
+        self._wake()
+
+    def sendto(self, data: Bytes, addr: tuple[str, int] | None = None) -> None:  # type: ignore[override]
+        """Send one datagram; as in asyncio an error goes to ``error_received``."""
+        if self._closing:
+            return
+        target = None if addr is None else endpoint_of(addr)
+        if target is not None and self._socket.remote not in (None, target):
+            raise ValueError(f"Invalid address: must be None or {self.get_extra_info('peername')}")
+        try:
+            self._socket.send(bytes(data), target)
+        except OSError as error:
+            self._protocol.error_received(error)
+
+    def is_closing(self) -> bool:
+        return self._closing
+
+    def close(self) -> None:
+        if not self._closing:
+            self._closing = True
+            self._socket.close()
+            self._loop.call_soon(self._protocol.connection_lost, None)
+
+    def abort(self) -> None:
+        self.close()
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        assert isinstance(protocol, asyncio.DatagramProtocol)
+        self._protocol = protocol
+
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return self._protocol

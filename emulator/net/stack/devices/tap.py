@@ -1,0 +1,86 @@
+"""tap: a device whose wire is a program.
+
+What is sent through it goes to the program that has attached itself, frame by frame, as from
+/dev/net/tun; what the program writes arrives.  Nobody attached is like a cable without an end.
+"""
+
+from __future__ import annotations
+
+import itertools
+import operator
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack import gso
+from podwire.emulator.net.stack.devices.base import Device
+from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+_HEADER: Final = slice(0, HEADER_LEN)
+
+
+class Tap(Device):
+    """See the module's text."""
+
+    kind: ClassVar[str] = "tap"
+    reports_carrier: ClassVar[bool] = True
+    qdisc: ClassVar[str] = "fq_codel"
+
+    _program: Callable[[bytes], None] | None = None
+
+    @property
+    def carrier(self) -> bool:
+        """A program is attached."""
+        return self.up and self._program is not None
+
+    def attach(self, program: Callable[[bytes], None] | None) -> None:
+        """Give each frame to ``program``, in place of another one; None: nobody reads any more."""
+        self._program = program
+        if self.master is not None:
+            self.master.port_changed()
+        self.ns.kernel.invalidate_flows()
+
+    def write(self, *frames: bytes) -> None:
+        """Receive frames from the program; consecutive TCP segments are joined, as GRO does.
+
+        Raises UsageError for one without a whole header, like EINVAL of write(2).
+        """
+        short = next((frame for frame in frames if len(frame) < HEADER_LEN), None)
+        if short is not None:
+            raise UsageError(f"{self.name}: truncated header in a frame of {len(short)} bytes")
+        kernel = self.ns.kernel
+        kernel.enter()
+        try:
+            for header, group in itertools.groupby(frames, operator.itemgetter(_HEADER)):
+                packets = [frame[HEADER_LEN:] for frame in group]
+                ethertype = header[12] << 8 | header[13]
+                if ethertype != ETHERTYPE_IPV4:
+                    joined = [(data, 0) for data in packets]
+                else:
+                    joined = gso.coalesce(packets)
+                for data, gso_size in joined:
+                    skb = Skb(header[:6], header[6:12], ethertype, data, gso_size=gso_size)
+                    if kernel.tracer is not None and ethertype == ETHERTYPE_IPV4:
+                        skb.trace = kernel.tracer.match(data)
+                    self.receive(skb)
+        finally:
+            kernel.leave()
+
+    def _xmit(self, skb: Skb) -> Drop | None:
+        if skb.flow is not None:
+            # The program sees every frame.
+            skb.flow.cacheable = False
+        program = self._program
+        if program is None:
+            return Drop(DropReason.DEVICE_DOWN, f"no program has opened {self.name}")
+        if not skb.gso_size:
+            program(skb.frame())
+            return None
+        header = skb.dst + skb.src + skb.ethertype.to_bytes(2, "big")
+        for frame in gso.segments(skb.data, skb.gso_size, header):
+            program(frame)
+        return None

@@ -1,0 +1,440 @@
+"""The neighbour table: the MAC addresses of next hops, resolved by ARP.
+
+Theory of operation (net/core/neighbour.c, RFC 4861's states applied to ARP): a nexthop that is not
+known yet is INCOMPLETE; its packets wait while ARP sends three requests, one a second.  Without a
+reply it becomes FAILED and its packets are dropped as host unreachable.  A reply makes it REACHABLE
+for about 30 s; then it becomes STALE if unused, or DELAY if in use, and after 5 s PROBE: unicast
+requests, then FAILED.
+
+Garbage collection follows net.ipv4.neigh.default.gc_thresh1 to 3 of the root namespace.  From the
+first threshold on, entries that were unused for gc_stale_time are removed periodically.  From the
+second, a new entry forces a collection of idle ones.  At the third, it is rejected if none is idle.
+Permanent entries are never collected and do not count towards the last two.  Unlike in Linux, each
+namespace is counted separately.
+"""
+
+from __future__ import annotations
+
+import functools
+import math
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError, WireError
+from podwire.emulator.net.addr import BROADCAST_MAC, ZERO_MAC, format_ip, format_mac
+from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.stack.records import NeighInfo, NeighState
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3, ROOT_ONLY
+from podwire.emulator.net.wire import arp
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.devices.base import Device
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.packet import Packet
+    from podwire.emulator.net.stack.timers import Timer
+
+# Packets that wait for one reply; beyond it the oldest is dropped.  What
+# net.ipv4.neigh.default.unres_qlen shows today (unres_qlen_bytes 212,992 over the size of a small
+# skb).
+MAX_QUEUE: Final = 101
+# Entries of a namespace that are not permanent, unless gc_thresh3 is changed.
+MAX_ENTRIES: Final = ROOT_ONLY[GC_THRESH3]
+# Permanent entries of a namespace.  Linux has no limit; flannel and Calico add one for each node.
+MAX_PERMANENT: Final = 65536
+# Below gc_thresh3, a forced collection runs at most this often and spares entries that became stale
+# this recently (neigh_alloc, neigh_forced_gc).  Linux also spares them in a full table.
+FORCED_GC_S: Final = 5.0
+PERIODIC_GC_S: Final = 15.0  # half of base_reachable_time_ms (neigh_periodic_work)
+RETRANS_S: Final = 1.0  # retrans_time_ms
+BASE_REACHABLE_S: Final = 30.0  # base_reachable_time_ms, drawn between half and one and a half
+DELAY_PROBE_S: Final = 5.0  # delay_first_probe_time
+MCAST_PROBES: Final = 3  # mcast_solicit
+UCAST_PROBES: Final = 3  # ucast_solicit
+USER_HZ: Final = 100  # the unit of proxy_delay
+
+_VALID: Final = frozenset(
+    (
+        *(NeighState.REACHABLE, NeighState.STALE, NeighState.DELAY, NeighState.PROBE),
+        *(NeighState.PERMANENT, NeighState.NOARP),
+    )
+)
+
+
+class Neighbour:
+    """One nexthop on one device."""
+
+    __slots__ = ("dev", "ip", "mac", "probes", "queue", "state", "timer", "updated_at", "used_at")
+
+    def __init__(self, dev: Device, ip: int, now: float) -> None:
+        self.dev = dev
+        self.ip = ip
+        self.mac: bytes | None = None
+        self.state = NeighState.NONE
+        self.probes = 0
+        self.queue: list[Packet] = []
+        self.timer: Timer | None = None
+        self.used_at = now
+        self.updated_at = now
+
+
+class NeighbourTable:
+    """All neighbours of a namespace."""
+
+    def __init__(self, ns: NetNs) -> None:
+        self._ns = ns
+        self._kernel = ns.kernel
+        self._entries: dict[tuple[int, int], Neighbour] = {}
+        self._permanent = 0
+        # Entries without a timer that are not permanent, in the order in which they became idle.
+        self._idle: dict[Neighbour, None] = {}
+        self._forced_at = -math.inf
+        self._gc_timer: Timer | None = None
+
+    # -- the packet path -------------------------------------------------------------------------
+
+    def send(self, dev: Device, nexthop: int, packet: Packet) -> Drop | None:
+        """Frame a packet for a nexthop and transmit it, or queue it until ARP has an answer."""
+        entry = self._entries.get((dev.index, nexthop))
+        if entry is None:
+            made = self._create(dev, nexthop)
+            if made is None:
+                detail = f"neighbour table overflow: {self._threshold(GC_THRESH3)} entries"
+                return self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), packet)
+            entry = made
+        state = entry.state
+        flow = packet.flow
+        if state in _VALID:
+            entry.used_at = self._kernel.clock()
+            if state is NeighState.STALE:
+                if flow is not None:
+                    flow.cacheable = False
+                self._enter(entry, NeighState.DELAY, DELAY_PROBE_S)
+            assert entry.mac is not None
+            if packet.trace is not None:
+                detail = f"{format_ip(nexthop)} dev {dev.name} lladdr {format_mac(entry.mac)} "
+                packet.trace.step(self._ns.name, "neigh", detail + entry.state, packet)
+            return dev.transmit(Skb.of(packet, entry.mac, dev.mac))
+        if flow is not None:
+            flow.cacheable = False
+            packet.flow = None
+        if packet.trace is not None:
+            detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: asking by ARP"
+            if reason := dev.broken_link(nexthop):
+                detail += f", {reason}"
+            packet.trace.step(self._ns.name, "neigh", detail, packet)
+        if len(entry.queue) >= MAX_QUEUE:
+            lost = entry.queue.pop(0)
+            detail = f"{format_ip(nexthop)} dev {dev.name}: {MAX_QUEUE} packets are waiting for ARP"
+            self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), lost)
+        entry.queue.append(packet)
+        if state is not NeighState.INCOMPLETE:
+            entry.probes = 0
+            self._enter(entry, NeighState.INCOMPLETE, RETRANS_S)
+            self._solicit(entry)
+        return None
+
+    def has(self, dev: Device, ip: int) -> bool:
+        """True if there is an entry, whatever its state."""
+        return (dev.index, ip) in self._entries
+
+    def resolved(self, dev: Device, ip: int) -> bytes | None:
+        """The MAC of a neighbour if it is known now."""
+        entry = self._entries.get((dev.index, ip))
+        return entry.mac if entry is not None and entry.state in _VALID else None
+
+    # -- size ------------------------------------------------------------------------------------
+
+    def _threshold(self, name: str) -> int:
+        return self._kernel.root.sysctl.get(name, ROOT_ONLY[name])
+
+    def _create(self, dev: Device, ip: int, *, permanent: bool = False) -> Neighbour | None:
+        """Add an entry; return None if the table is full."""
+        now = self._kernel.clock()
+        if not permanent and not self._make_room(now):
+            limit = self._threshold(GC_THRESH3)
+            self._ns.report_full("neighbour table", f"{limit} entries; raise {GC_THRESH3}")
+            return None
+        entry = self._entries[dev.index, ip] = Neighbour(dev, ip, now)
+        self._schedule_gc()
+        return entry
+
+    def _make_room(self, now: float) -> bool:
+        """Collect under pressure; return whether another entry is allowed (neigh_alloc)."""
+        counted = len(self._entries) - self._permanent
+        is_full = counted >= self._threshold(GC_THRESH3)
+        excess = counted + 1 - self._threshold(GC_THRESH2)
+        if not is_full and (excess <= 0 or now <= self._forced_at + FORCED_GC_S):
+            return True
+        self._forced_at = now
+        garbage: list[Neighbour] = []
+        for entry in self._idle:
+            is_recent = entry.state is NeighState.STALE and now <= entry.updated_at + FORCED_GC_S
+            if not is_recent or (is_full and not garbage):
+                garbage.append(entry)
+                if len(garbage) >= excess:
+                    break
+        for entry in garbage:
+            self._remove(entry)
+        return bool(garbage) or not is_full
+
+    def _schedule_gc(self) -> None:
+        """Start the periodic collection if it has work; an idle namespace sets no timer."""
+        if self._idle and self._gc_timer is None and self._is_large():
+            when = self._kernel.clock() + PERIODIC_GC_S
+            self._gc_timer = self._kernel.timers.at(when, self._collect_unused)
+
+    def _is_large(self) -> bool:
+        return len(self._entries) >= self._threshold(GC_THRESH1)
+
+    def _collect_unused(self) -> None:
+        """Remove failed entries, and those unused for gc_stale_time (neigh_periodic_work)."""
+        self._gc_timer = None
+        if not self._is_large():
+            return
+        now = self._kernel.clock()
+        for entry in list(self._idle):
+            stale_s = self._ns.neigh_sysctl("gc_stale_time", entry.dev.name)
+            if entry.state is NeighState.FAILED or now > entry.used_at + stale_s:
+                self._remove(entry)
+        self._schedule_gc()
+
+    # -- states ----------------------------------------------------------------------------------
+
+    def _enter(self, entry: Neighbour, state: NeighState, timeout_s: float | None) -> None:
+        """Change the state of an entry; nothing else writes it."""
+        if entry.timer is not None:
+            entry.timer.cancel()
+            entry.timer = None
+        now = self._kernel.clock()
+        if entry.state is not state:
+            if entry.state is NeighState.PERMANENT:
+                self._permanent -= 1
+            elif state is NeighState.PERMANENT:
+                self._permanent += 1
+            entry.state = state
+            entry.updated_at = now
+            self._kernel.invalidate_flows()
+        if timeout_s is not None:
+            entry.timer = self._kernel.timers.at(now + timeout_s, lambda: self._expire(entry))
+        if timeout_s is None and state is not NeighState.PERMANENT:
+            self._idle[entry] = None
+            self._schedule_gc()
+        else:
+            self._idle.pop(entry, None)
+
+    def _reachable_s(self) -> float:
+        return BASE_REACHABLE_S * (0.5 + self._kernel.rng.random())
+
+    def _expire(self, entry: Neighbour) -> None:
+        """neigh_timer_handler."""
+        entry.timer = None
+        now = self._kernel.clock()
+        match entry.state:
+            case NeighState.REACHABLE:
+                if now <= entry.used_at + DELAY_PROBE_S:
+                    self._enter(entry, NeighState.DELAY, DELAY_PROBE_S)
+                else:
+                    self._enter(entry, NeighState.STALE, None)
+            case NeighState.DELAY:
+                entry.probes = 0
+                self._enter(entry, NeighState.PROBE, RETRANS_S)
+                self._solicit(entry)
+            case NeighState.PROBE | NeighState.INCOMPLETE:
+                limit = UCAST_PROBES if entry.state is NeighState.PROBE else MCAST_PROBES
+                if entry.probes >= limit:
+                    self._fail(entry)
+                else:
+                    self._enter(entry, entry.state, RETRANS_S)
+                    self._solicit(entry)
+            case _:
+                pass
+
+    def _fail(self, entry: Neighbour) -> None:
+        queue, entry.queue = entry.queue, []
+        self._enter(entry, NeighState.FAILED, None)
+        detail = f"{format_ip(entry.ip)} dev {entry.dev.name}: no ARP reply"
+        if reason := entry.dev.broken_link(entry.ip):
+            detail += f", {reason}"
+        for packet in queue:
+            drop = Drop(DropReason.NEIGH_FAILED, detail, icmp=(3, 1))
+            self._ns.discard(packet, drop)
+
+    def _solicit(self, entry: Neighbour) -> None:
+        """arp_solicit: broadcast a request, or in PROBE send it to the neighbour itself."""
+        entry.probes += 1
+        dev = entry.dev
+        source = 0
+        if entry.queue and self._ns.is_local(entry.queue[0].src):
+            source = entry.queue[0].src
+        if not source:
+            source = self._ns.select_address(dev, entry.ip) or 0
+        to = BROADCAST_MAC
+        if entry.state is NeighState.PROBE and entry.mac is not None:
+            to = entry.mac
+        message = arp.Arp(arp.REQUEST, dev.mac, source, ZERO_MAC, entry.ip)
+        dev.transmit(Skb(to, dev.mac, ETHERTYPE_ARP, message.emit()))
+
+    def update(self, dev: Device, ip: int, mac: bytes, *, reply: bool, create: bool) -> None:
+        """Take a neighbour's address from ARP; only a reply confirms that it is reachable."""
+        entry = self._entries.get((dev.index, ip))
+        if entry is None:
+            if not create:
+                return
+            entry = self._create(dev, ip)
+            if entry is None:
+                return
+        if entry.state in (NeighState.PERMANENT, NeighState.NOARP):
+            return
+        known = entry.mac
+        if known != mac:
+            entry.mac = mac
+            self._kernel.invalidate_flows()
+        if reply:
+            self._enter(entry, NeighState.REACHABLE, self._reachable_s())
+        elif known != mac or entry.state is not NeighState.REACHABLE:
+            self._enter(entry, NeighState.STALE, None)
+        queue, entry.queue = entry.queue, []
+        for packet in queue:
+            self.send(dev, ip, packet)
+
+    # -- ip neigh ----------------------------------------------------------------------------------
+
+    def replace(self, dev: Device, ip: int, mac: bytes | None, state: NeighState) -> None:
+        """``ip neigh replace``; UsageError without an address for a state that needs one."""
+        if mac is None and state in _VALID:
+            raise UsageError("Error: No link layer address given.")
+        entry = self._entries.get((dev.index, ip))
+        permanent = state is NeighState.PERMANENT
+        if entry is None and not (permanent and self._permanent >= MAX_PERMANENT):
+            entry = self._create(dev, ip, permanent=permanent)
+        if entry is None:
+            raise UsageError("RTNETLINK answers: No buffer space available")
+        entry.mac = mac if mac is not None else dev.mac
+        timeout = self._reachable_s() if state is NeighState.REACHABLE else None
+        self._enter(entry, state, timeout)
+        self._kernel.invalidate_flows()
+        queue, entry.queue = entry.queue, []
+        for packet in queue:
+            self.send(dev, ip, packet)
+
+    def delete(self, dev: Device, ip: int) -> None:
+        """``ip neigh del``; UsageError if there is none."""
+        entry = self._entries.get((dev.index, ip))
+        if entry is None:
+            raise UsageError("RTNETLINK answers: No such file or directory")
+        self._remove(entry)
+
+    def flush_device(self, dev: Device) -> None:
+        """Remove a device's neighbours, also permanent ones, because it is down or removed."""
+        for entry in [e for e in self._entries.values() if e.dev is dev]:
+            self._remove(entry)
+
+    def _remove(self, entry: Neighbour) -> None:
+        if entry.timer is not None:
+            entry.timer.cancel()
+        if entry.state is NeighState.PERMANENT:
+            self._permanent -= 1
+        self._idle.pop(entry, None)
+        del self._entries[entry.dev.index, entry.ip]
+        self._kernel.invalidate_flows()
+
+    def dump(self) -> tuple[NeighInfo, ...]:
+        """Every entry, by device and address."""
+        found = sorted(self._entries.items())
+        return tuple(
+            NeighInfo(e.dev.name, e.ip, e.mac if e.state in _VALID else None, e.state)
+            for _, e in found
+        )
+
+
+# A bridge passes one message to all its ports: to as many pods as the node has.
+_parse: Final = functools.lru_cache(maxsize=1)(arp.Arp.parse)
+
+
+class ArpLayer:
+    """Receives and answers ARP messages of a namespace (net/ipv4/arp.c, arp_process)."""
+
+    def __init__(self, ns: NetNs) -> None:
+        self._ns = ns
+        self._delayed = 0
+
+    def receive(self, dev: Device, skb: Skb) -> None:
+        """Handle an ARP frame."""
+        ns = self._ns
+        try:
+            message = _parse(skb.data)
+        except WireError as error:
+            ns.count_drop(Drop(DropReason.BAD_HEADER, str(error)), skb)
+            return
+        if not dev.arp:
+            return
+        sender, target = message.sender_ip, message.target_ip
+        if message.op == arp.REQUEST:
+            ours = ns.is_local(target) and target >> 24 != 127
+            if ours or self._proxied(dev, target):
+                if sender:
+                    ns.neigh.update(dev, sender, message.sender_mac, reply=False, create=True)
+                # A unicast request (of PROBE) is answered at once, also by a proxy.
+                delay = (
+                    0 if ours or skb.dst == dev.mac else ns.neigh_sysctl("proxy_delay", dev.name)
+                )
+                if delay:
+                    self._answer_later(dev, message, delay)
+                else:
+                    self._answer(dev, message)
+                return
+        if message.op in (arp.REQUEST, arp.REPLY):
+            reply = message.op == arp.REPLY and skb.dst == dev.mac
+            ns.neigh.update(dev, sender, message.sender_mac, reply=reply, create=False)
+
+    def ignores(self, dev: Device, skb: Skb) -> bool:
+        """Whether ``receive`` would neither answer a request nor learn from it."""
+        try:
+            message = _parse(skb.data)
+        except WireError:
+            return False
+        return (
+            message.op == arp.REQUEST
+            and not self._ns.neigh.has(dev, message.sender_ip)
+            and not self._ns.is_local(message.target_ip)
+            and not self._proxied(dev, message.target_ip)
+        )
+
+    def announce(self, dev: Device) -> None:
+        """Tell the network who has the device's addresses now (inetdev_send_gratuitous_arp)."""
+        for address in self._ns.addressing.of(dev.name):
+            message = arp.Arp(arp.REQUEST, dev.mac, address.ip, ZERO_MAC, address.ip)
+            dev.transmit(Skb(BROADCAST_MAC, dev.mac, ETHERTYPE_ARP, message.emit()))
+
+    @staticmethod
+    def _answer(dev: Device, asked: arp.Arp) -> None:
+        answer = arp.Arp(arp.REPLY, dev.mac, asked.target_ip, asked.sender_mac, asked.sender_ip)
+        dev.transmit(Skb(asked.sender_mac, dev.mac, ETHERTYPE_ARP, answer.emit()))
+
+    def _answer_later(self, dev: Device, asked: arp.Arp, delay: int) -> None:
+        """pneigh_enqueue: a proxy waits up to proxy_delay, so that the owner may answer first."""
+        ns = self._ns
+        if self._delayed >= ns.neigh_sysctl("proxy_qlen", dev.name):
+            detail = f"dev {dev.name}: {self._delayed} proxy ARP replies are queued (proxy_qlen)"
+            ns.count_drop(Drop(DropReason.QUEUE_FULL, detail), None)
+            return
+        self._delayed += 1
+        kernel = ns.kernel
+
+        def answer() -> None:
+            self._delayed -= 1
+            if ns.devices.get(dev.name) is dev:
+                self._answer(dev, asked)
+
+        kernel.timers.at(kernel.clock() + kernel.rng.random() * delay / USER_HZ, answer)
+
+    def _proxied(self, dev: Device, target: int) -> bool:
+        """proxy_arp: answer for what is routed through another device."""
+        ns = self._ns
+        if not ns.sysctl.may_proxy_arp or not ns.device_sysctl("proxy_arp", dev.name):
+            return False
+        if not ns.forwards(dev.name):
+            return False
+        route = ns.route_output(target)
+        return route is not None and route.type == "unicast" and route.dev != dev.name

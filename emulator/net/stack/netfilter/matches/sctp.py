@@ -1,0 +1,73 @@
+"""The match on SCTP ports, which the rules of Services, hostPorts and NetworkPolicies use."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, ClassVar, Final
+
+from podwire.emulator.net.stack.netfilter.extension import Match, ParameterError
+from podwire.emulator.net.stack.netfilter.matches.transport import (
+    PORT_ALIASES,
+    PortRange,
+    given_ports,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+    from typing import Self
+
+    from podwire.emulator.net.stack.netfilter.extension import (
+        GivenOption,
+        Predicate,
+        RuleEnvironment,
+        RuleScope,
+    )
+    from podwire.emulator.net.stack.packet import Packet
+
+SCTP: Final = 132
+
+
+@dataclass(frozen=True, slots=True)
+class SctpMatch(Match):
+    """-m sctp: ports; None if the option was not given."""
+
+    name: ClassVar[str] = "sctp"
+    options: ClassVar = {"--sport": 1, "--dport": 1, "--chunk-types": 2}
+    aliases: ClassVar = PORT_ALIASES
+
+    sport: PortRange | None = None
+    dport: PortRange | None = None
+
+    @classmethod
+    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
+        found = given_ports(given)
+        if "--chunk-types" in found:
+            raise ParameterError("sctp: --chunk-types is not emulated; match on ports instead")
+        sport, dport = (found.get(option) for option in ("--sport", "--dport"))
+        return cls(sport and PortRange.parse(sport), dport and PortRange.parse(dport))
+
+    def save(self) -> str:
+        # Unlike tcp and udp, sctp also prints a range of all ports.
+        ends = (("sport", self.sport), ("dport", self.dport))
+        return " ".join(ports.save(end) or f"--{end} 0:65535" for end, ports in ends if ports)
+
+    def listing(self, numeric: bool) -> str:
+        ends = (("spt", self.sport), ("dpt", self.dport))
+        parts = [ports.listing(label, numeric) for label, ports in ends if ports]
+        return " ".join(filter(None, ["sctp", *parts]))
+
+    def kernel_refuses(self, scope: RuleScope) -> bool:
+        return scope.proto != SCTP or scope.proto_inverted
+
+    def compile(self, env: RuleEnvironment) -> Predicate | None:
+        ends = [(at, ports) for at, ports in ((0, self.sport), (2, self.dport)) if ports]
+
+        def matches(packet: Packet, _in: str, _out: str) -> bool:
+            # Packet parses the ports of TCP and UDP only.
+            header = packet.data[packet.header_len : packet.header_len + 4]
+            return len(header) == 4 and all(
+                (ports.low <= int.from_bytes(header[at : at + 2]) <= ports.high) != ports.inverted
+                for at, ports in ends
+            )
+
+        return matches

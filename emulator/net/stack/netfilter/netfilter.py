@@ -1,0 +1,394 @@
+"""One namespace's netfilter: the hooks packets pass, the tables and sets tools edit.
+
+Theory of operation: at each hook the tables are visited by priority.  PREROUTING and OUTPUT: raw,
+connection tracking, mangle, nat (destination); OUTPUT then filter.  FORWARD: mangle, filter.
+INPUT: mangle, filter, nat (source), confirm.  POSTROUTING: mangle, nat (source), confirm.  The nat
+tables see only the first packet of a connection.  A table exists from the first time a tool
+touches it, and connections are tracked from the first rule that needs them, as in Linux.  Tables of
+nftables stand before and after the destination's nat, and translate before iptables' does.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.stack.hooks import Hook, NamespaceView, PacketFilter
+from podwire.emulator.net.stack.netfilter.conntrack.connection import (
+    CONFIRMED,
+    CT_NEW,
+    DST_NAT_DONE,
+    DYING,
+    SEEN_REPLY,
+    SRC_NAT_DONE,
+    UNTRACKED,
+    Connection,
+    CtState,
+    ct_state,
+    is_icmp_error,
+    is_plain,
+)
+from podwire.emulator.net.stack.netfilter.conntrack.nat import Nat, describe_nat
+from podwire.emulator.net.stack.netfilter.conntrack.table import NF_CONNTRACK_MAX, ConntrackTable
+from podwire.emulator.net.stack.netfilter.edit import TableEdit
+from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
+from podwire.emulator.net.stack.netfilter.iptables.restore import restore, restore_in_steps
+from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
+from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset, Stage
+from podwire.emulator.net.stack.netfilter.rules import TABLES, Chain, RuleSpec, Shape, Table
+from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
+from podwire.emulator.net.stack.netfilter.unread import make_branches, make_chains
+from podwire.emulator.net.stack.netfilter.walk import Walker
+from podwire.emulator.net.stack.packet import IPIP, TCP, UDP, Drop, Packet
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable, Iterable, Iterator, Mapping
+
+    from podwire.emulator.net.stack.netfilter.unread import Branches, LateChain
+
+_HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
+_ENTERS: Final = (Hook.PREROUTING, Hook.OUTPUT)
+_LEAVES: Final = (Hook.INPUT, Hook.POSTROUTING)
+
+
+class RuleInfo(NamedTuple):
+    """One rule of a snapshot; ``text`` is what follows ``-A CHAIN ``."""
+
+    text: str
+    packets: int
+    octets: int
+
+
+class ChainInfo(NamedTuple):
+    """One chain of a snapshot; ``policy`` is "" for user chains."""
+
+    name: str
+    policy: str
+    packets: int
+    octets: int
+    rules: tuple[RuleInfo, ...]
+
+
+class TableInfo(NamedTuple):
+    """One table of a snapshot: built-in chains in hook order, then user chains by name."""
+
+    name: str
+    chains: tuple[ChainInfo, ...]
+
+
+class Netfilter(PacketFilter):
+    """The packet filter of a namespace, with iptables' tables."""
+
+    def __init__(
+        self,
+        view: NamespaceView,
+        *,
+        clock: Callable[[], float],
+        rng: random.Random,
+        netns: str = "",
+        conntrack_max: int = NF_CONNTRACK_MAX,
+    ) -> None:
+        """``clock`` gives seconds; ``netns`` names the namespace in traces."""
+        self.view = view
+        self.clock = clock
+        self.rng = rng
+        self.netns = netns
+        # The tables as they are; ``tables`` has what waits, too.
+        self.made_tables: dict[str, Table] = {}
+        self._waiting: Callable[[], None] | None = None
+        self.conntrack = ConntrackTable(clock, limit=conntrack_max)
+        self.nat = Nat(self.conntrack, rng)
+        self.recent = RecentLists()
+        self.sets = IpSets(rng=rng, changed=view.invalidate_flows, references=self._set_references)
+        self.tracking = False
+        # A note on a chain, by ``TABLE CHAIN``, e.g. the policy it belongs to: traces and drops
+        # show it.
+        self.notes: dict[str, str] = {}
+        # What restore() has parsed before, by the text after ``-A CHAIN ``.
+        self.rule_cache: dict[str, tuple[RuleSpec, ...]] = {}
+        self.rule_forms = FORMS
+        # What chains of a kind mean to their table, see ``unread.py``.
+        self.shapes: dict[str, Shape] = {}
+        # Tables of nftables, from the first on.
+        self.nftables: Ruleset | None = None
+        self._walker = Walker(self, netns)
+        nothing: tuple[Table, Chain] | None = None
+        self._raw = [nothing] * len(Hook)
+        self._mangle = [nothing] * len(Hook)
+        self._nat = [nothing] * len(Hook)
+        self._filter = [nothing] * len(Hook)
+
+    # -- the packet path -------------------------------------------------------------------------
+
+    def hook(self, hook: Hook, packet: Packet, in_dev: str, out_dev: str) -> Drop | None:
+        """Take a packet through one hook; it is changed in place."""
+        drop: Drop | None
+        nftables = self.nftables
+        entering = hook in _ENTERS
+        if entering:
+            if (base_chain := self._raw[hook]) is not None:
+                drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+                if drop is not None:
+                    return drop
+            if self.tracking:
+                drop = self.conntrack.track(
+                    packet, local=hook is Hook.OUTPUT, looped=in_dev == "lo"
+                )
+                if drop is not None:
+                    return drop
+                self._note_tracking(packet)
+            if self._waiting is not None and packet.proto == TCP and ct_state(packet) == CT_NEW:
+                self._settle()
+        if (base_chain := self._mangle[hook]) is not None:
+            drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+            if drop is not None:
+                return drop
+        if nftables is not None:
+            drop = nftables.run(Stage.BEFORE_NAT, hook, packet, in_dev, out_dev)
+            if drop is not None:
+                return drop
+        if entering and packet.ct is not None:
+            drop = self._translate(hook, packet, in_dev, out_dev, source=False)
+            if drop is not None:
+                return drop
+        if nftables is not None:
+            drop = nftables.run(Stage.AFTER_NAT, hook, packet, in_dev, out_dev)
+            if drop is not None:
+                return drop
+        if (base_chain := self._filter[hook]) is not None:
+            drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+            if drop is not None:
+                return drop
+        if packet.ct is not None and hook in _LEAVES:
+            drop = self._translate(hook, packet, in_dev, out_dev, source=True)
+            if drop is not None:
+                return drop
+            return self.conntrack.confirm(packet)
+        return None
+
+    def _note_tracking(self, packet: Packet) -> None:
+        connection = packet.ct
+        if packet.flow is not None and (
+            connection is None
+            or not (connection.steady or self._one_way(connection, packet.ct_reply))
+            or not is_plain(packet)
+        ):
+            packet.flow.cacheable = False
+        if packet.trace is not None:
+            packet.trace.step(self.netns, "hook", f"conntrack {self._describe(packet)}", packet)
+
+    @staticmethod
+    def _one_way(connection: Connection, reply: bool) -> bool:
+        """True for packets without replies (outer ones of VXLAN and IP in IP), which are all alike.
+
+        The flow cache watches the status, so the first reply sends it to the slow path again.
+        """
+        return (
+            connection.proto in (UDP, IPIP)
+            and not reply
+            and connection.status & (CONFIRMED | SEEN_REPLY | DYING) == CONFIRMED
+        )
+
+    @staticmethod
+    def _describe(packet: Packet) -> str:
+        state = CtState(ct_state(packet)).name or ""
+        direction = " reply" if packet.ct_reply else ""
+        return f"{state}{direction}"
+
+    def _translate(
+        self, hook: Hook, packet: Packet, in_dev: str, out_dev: str, *, source: bool
+    ) -> Drop | None:
+        connection = packet.ct
+        if connection is None or connection is UNTRACKED:
+            return None
+        done = SRC_NAT_DONE if source else DST_NAT_DONE
+        if (
+            not connection.status & (done | CONFIRMED | DYING)
+            and not packet.ct_reply
+            and not is_icmp_error(packet)
+            and (self.nftables is not None or "nat" in self.made_tables)
+        ):
+            if self.nftables is not None:
+                drop = self.nftables.run(Stage.NAT, hook, packet, in_dev, out_dev)
+                if drop is not None:
+                    return drop
+            base_chain = self._nat[hook]
+            # The first that translates a packet decides.
+            if base_chain is not None and not connection.status & done:
+                drop = self._walker.run(*base_chain, packet, in_dev, out_dev)
+                if drop is not None:
+                    return drop
+            if not connection.status & done:
+                drop = self.nat.setup_null(connection, source=source)
+                if drop is not None:
+                    return drop
+        if packet.trace is None:
+            return self.nat.apply(packet, source=source)
+        before = packet.data
+        drop = self.nat.apply(packet, source=source)
+        if packet.data != before:
+            detail = f"{_HOOK_NAMES[hook]} {describe_nat(before, packet, source=source)}"
+            packet.trace.step(self.netns, "nat", detail, packet)
+        return drop
+
+    # -- tables ----------------------------------------------------------------------------------
+
+    @property
+    def tables(self) -> dict[str, Table]:
+        """The tables that there are, by name."""
+        self._settle()
+        return self.made_tables
+
+    def postpone(self, change: Callable[[], None] | None) -> None:
+        """Make a change of rules when it first makes a difference.
+
+        That is when a TCP connection begins or when somebody asks for the tables: it must concern
+        no other packets.  It replaces the one that waits; None leaves none.
+        """
+        self._waiting = change
+
+    def _settle(self) -> None:
+        change, self._waiting = self._waiting, None
+        if change is not None:
+            change()
+
+    def table(self, name: str) -> Table:
+        """Return a table to read or edit; UsageError for an unknown name.
+
+        A table that no tool has changed yet is a new one; it takes effect with its first change.
+        """
+        if name not in TABLES:
+            raise UsageError(f"unknown table {name!r} (available: {', '.join(TABLES)})")
+        return self.tables.get(name) or Table(name)
+
+    def rules_changed(self, table: Table, lists_lost: bool) -> None:
+        """Put a changed table into effect; ``lists_lost``: rules with -m recent were deleted."""
+        self.made_tables[table.name] = table
+        base_chains = {
+            "raw": self._raw,
+            "mangle": self._mangle,
+            "nat": self._nat,
+            "filter": self._filter,
+        }[table.name]
+        # As with iptables-nft, packets bypass a mangle table that has only empty chains, such as
+        # kube-proxy's canary: it would cost every packet up to three more chains.
+        is_unused = table.name == "mangle" and not any(
+            chain.rules or chain.policy == "DROP" for chain in table.present.values()
+        )
+        for hook, name in enumerate(_HOOK_NAMES):
+            chain = None if is_unused else table.present.get(name)
+            base_chains[hook] = (table, chain) if chain is not None else None
+        if not self.tracking:
+            self.tracking = table.name == "nat" or any(
+                rule.spec.needs_conntrack for chain in table.chains.values() for rule in chain.rules
+            )
+        if lists_lost:
+            self._forget_unused_lists()
+        self.view.invalidate_flows()
+
+    def use_nftables(self) -> Ruleset:
+        """The tables of nftables; connections are tracked from now on."""
+        if self.nftables is None:
+            self.nftables = Ruleset(self, self.netns)
+            self.tracking = True
+        return self.nftables
+
+    def _forget_unused_lists(self) -> None:
+        named = {
+            name
+            for table in self.tables.values()
+            for chain in table.chains.values()
+            for rule in chain.rules
+            for match in rule.spec.matches
+            for name in match.lists
+        }
+        self.recent.keep_only(named)
+
+    def _set_references(self, name: str) -> int:
+        """How many matches of rules look into an IP set."""
+        return sum(
+            match.sets.count(name)
+            for table in self.tables.values()
+            for chain in table.chains.values()
+            for rule in chain.rules
+            for match in rule.spec.matches
+        )
+
+    def restore(self, text: str, *, noflush: bool = True, counters: bool = False) -> None:
+        """Load rules in iptables-save's format, each table all or nothing.
+
+        Raises RestoreError (a UsageError) that names the line.
+        """
+        restore(self, text, noflush=noflush, counters=counters)
+
+    def restore_in_steps(self, text: str) -> Iterator[None]:
+        """Do ``restore`` with ``counters``, and with pauses in which others may change tables.
+
+        Chains that others bring go with those, and the text names none of them.
+        """
+        return restore_in_steps(self, text)
+
+    def insert(self, table: str, rules: Iterable[tuple[str, int, RuleSpec]]) -> None:
+        """Insert rules (chain, place from 1, content), all or nothing; raises UsageError."""
+        edit = TableEdit(self.table(table), self.sets)
+        for chain, number, spec in rules:
+            edit.insert(chain, number, (spec,), (0, 0))
+        edit.commit("RULE_INSERT", self.rules_changed)
+
+    def make_chains(self, table: str, wanted: Mapping[str, LateChain]) -> None:
+        """Make or replace chains whose rules are read when they are first needed."""
+        make_chains(self, table, wanted)
+
+    def make_branches(self, table: str, chain: str, wanted: Branches) -> None:
+        """Make or replace a chain that brings others when it is first needed."""
+        make_branches(self, table, chain, wanted)
+
+    def snapshot(self) -> tuple[TableInfo, ...]:
+        """Return all tables as frozen records, in the order iptables-save prints them."""
+        return tuple(
+            TableInfo(
+                name,
+                tuple(
+                    ChainInfo(
+                        chain.name,
+                        chain.policy,
+                        chain.counter.packets,
+                        chain.counter.bytes,
+                        tuple(
+                            RuleInfo(rule.spec.save(), rule.counter.packets, rule.counter.bytes)
+                            for rule in chain.rules
+                        ),
+                    )
+                    for chain in self.tables[name].ordered()
+                ),
+            )
+            for name in TABLES
+            if name in self.tables
+        )
+
+    # -- connections and time --------------------------------------------------------------------
+
+    def address_gone(self, dev: str, ip: int) -> int:
+        """Forget masqueraded connections that used an address the device lost; returns how many."""
+        return self._forget(lambda c: c.masquerade_dev == dev and c.reply.dst == ip)
+
+    def device_gone(self, dev: str) -> int:
+        """Forget masqueraded connections of a device that went down; returns how many."""
+        return self._forget(lambda c: c.masquerade_dev == dev)
+
+    def _forget(self, predicate: Callable[[Connection], bool]) -> int:
+        removed = [c for c in self.conntrack if predicate(c)]
+        for connection in removed:
+            self.conntrack.delete(connection)
+        if removed:
+            self.view.invalidate_flows()
+        return len(removed)
+
+    def get_timer(self) -> float | None:
+        """Return when to call ``handle_timer``; None for never."""
+        return self.conntrack.get_timer()
+
+    def handle_timer(self) -> None:
+        """Free what has expired."""
+        self.conntrack.handle_timer()

@@ -1,0 +1,138 @@
+"""Takes packets through the base chains of nftables' tables.
+
+A hook has three places for them: before destinations are translated, that translation itself or
+that of sources, and after it; iptables' tables stand between.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.stack.netfilter.checks import MAX_JUMP_DEPTH
+from podwire.emulator.net.stack.netfilter.nftables.statements import Answer, Balance, Go, Place
+from podwire.emulator.net.stack.packet import Drop, Packet
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.hooks import Hook
+    from podwire.emulator.net.stack.netfilter.extension import RuleEnvironment, Verdict
+    from podwire.emulator.net.stack.netfilter.nftables.statements import Outcome, Rule
+    from podwire.emulator.net.stack.netfilter.nftables.tables import Chain, Table, TableChange
+
+# Priorities by the names that nft has for them (NF_IP_PRI_NAT_DST, _FILTER and _NAT_SRC).
+DSTNAT: Final = -100
+FILTER: Final = 0
+SRCNAT: Final = 100
+
+
+class Stage(enum.Enum):
+    """The place of a base chain at its hook."""
+
+    BEFORE_NAT = enum.auto()
+    NAT = enum.auto()
+    AFTER_NAT = enum.auto()
+
+
+class Ruleset:
+    """All tables of one namespace."""
+
+    def __init__(self, env: RuleEnvironment, netns: str) -> None:
+        self._env = env
+        self._netns = netns
+        self.tables: dict[str, Table] = {}
+        self._bases: dict[tuple[Stage, Hook], list[tuple[Table, str, Chain]]] = {}
+
+    # -- changes ---------------------------------------------------------------------------------
+
+    def add_table(self, table: Table) -> None:
+        """Put a table into effect, in place of one with its name."""
+        self.tables[table.name] = table
+        self._find_bases()
+
+    def change(self, table: Table, change: TableChange) -> None:
+        """Change a table, all at once."""
+        change.apply(table)
+        if any(chain is None or chain.base for chain in change.chains.values()):
+            self._find_bases()
+        self._env.view.invalidate_flows()
+
+    def delete_table(self, name: str) -> None:
+        """Delete a table with all it has."""
+        del self.tables[name]
+        self._find_bases()
+
+    def flush_table(self, name: str) -> None:
+        """Delete the rules of a table's chains, which stay."""
+        table = self.tables[name]
+        for chain, old in table.chains.items():
+            table.chains[chain] = type(old)(base=old.base, comment=old.comment)
+        table.foreign_changes += 1
+        self._find_bases()
+
+    def _find_bases(self) -> None:
+        self._bases = {}
+        for table in self.tables.values():
+            for name, chain in table.chains.items():
+                if chain.base is None:
+                    continue
+                kind, hook, priority = chain.base
+                stage = Stage.BEFORE_NAT if priority < DSTNAT else Stage.AFTER_NAT
+                if kind == "nat":
+                    stage = Stage.NAT
+                self._bases.setdefault((stage, hook), []).append((table, name, chain))
+        self._env.view.invalidate_flows()
+
+    # -- packets ---------------------------------------------------------------------------------
+
+    def run(
+        self, stage: Stage, hook: Hook, packet: Packet, in_dev: str, out_dev: str
+    ) -> Drop | None:
+        """Take a packet through the base chains of one place; they accept what no rule drops."""
+        for table, name, chain in self._bases.get((stage, hook), ()):
+            place = Place(self._env, table, in_dev, out_dev)
+            verdict = self._walk(name, chain, packet, place, 1)
+            if isinstance(verdict, Drop):
+                return verdict
+        return None
+
+    def _walk(
+        self, name: str, chain: Chain, packet: Packet, at: Place, depth: int
+    ) -> Verdict | None:
+        """The verdict of a chain; None if it ends without one."""
+        for number, rule in enumerate(chain.rules, 1):
+            outcome: Outcome = None
+            for statement in rule.statements:
+                outcome = statement.see(packet, at)
+                if outcome is not None:
+                    break
+            if outcome is Answer.MISMATCH:
+                continue
+            if packet.trace is not None:
+                text = _text(at.table, name, number, rule, outcome)
+                packet.trace.step(self._netns, "hook", text, packet)
+            if outcome is Answer.RETURN:
+                return None
+            if isinstance(outcome, Go):
+                follower = at.table.chains.get(outcome.chain)
+                verdict = None
+                if follower is not None and depth < MAX_JUMP_DEPTH:
+                    verdict = self._walk(outcome.chain, follower, packet, at, depth + 1)
+                if verdict is not None or not outcome.returns:
+                    return verdict
+            elif isinstance(outcome, Drop):
+                text = _text(at.table, name, number, rule, outcome)
+                return outcome._replace(detail=text)
+            elif outcome is not None:
+                return outcome
+        return None
+
+
+def _text(table: Table, chain: str, number: int, rule: Rule, outcome: Outcome) -> str:
+    """Name a rule as drops and traces do, with the chain that a map has chosen."""
+    last = rule.statements[-1]
+    if isinstance(last, Balance):
+        text = f"numgen random mod {len(last.chains)} vmap"
+    else:
+        text = rule.save()
+    chosen = f" ({outcome.save()})" if isinstance(outcome, Go) and last != outcome else ""
+    return f"{table.name} {chain} rule {number}: {text}{chosen}"

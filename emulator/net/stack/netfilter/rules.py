@@ -1,0 +1,270 @@
+"""Rules, chains and tables: what iptables edits and what packets traverse.
+
+A ``RuleSpec`` is the content of a rule, shared by all equal rules; a ``Rule`` is one place in a
+chain with its counter.  Which built-in chains a table has, and the order hooks visit tables, is
+that of linux/netfilter_ipv4.h.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.net.stack.netfilter.iptables.lexer import PROTOCOLS, format_network
+from podwire.emulator.net.stack.packet import Counter
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from podwire.emulator.net.stack.netfilter.extension import Match, Target
+    from podwire.emulator.net.stack.netfilter.walk import CompiledChain
+
+TABLES: Final[dict[str, tuple[str, ...]]] = {
+    "mangle": ("PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"),
+    "raw": ("PREROUTING", "OUTPUT"),
+    "filter": ("INPUT", "FORWARD", "OUTPUT"),
+    "nat": ("PREROUTING", "INPUT", "OUTPUT", "POSTROUTING"),
+}
+STANDARD_VERDICTS: Final = frozenset(["ACCEPT", "DROP", "RETURN"])
+
+
+class NetworkTest(NamedTuple):
+    """-s or -d."""
+
+    network: int
+    mask: int
+    inverted: bool
+
+    def save(self, option: str) -> str:
+        sign = "! " if self.inverted else ""
+        return f"{sign}{option} {format_network(self.network, self.mask, save=True)}"
+
+
+class RuleSpec(NamedTuple):
+    """One rule's content.  ``proto`` 0 means any; ``fragment`` is -1 for ``! -f``, 1 for ``-f``.
+
+    ``jump`` is the name after -j or -g: a chain, a standard verdict, a target's name, or "".
+    """
+
+    src: NetworkTest | None = None
+    dst: NetworkTest | None = None
+    proto: int = 0
+    proto_inverted: bool = False
+    in_dev: str = ""
+    in_inverted: bool = False
+    out_dev: str = ""
+    out_inverted: bool = False
+    fragment: int = 0
+    matches: tuple[Match, ...] = ()
+    jump: str = ""
+    goto: bool = False
+    target: Target | None = None
+
+    def save(self, counters: str = "") -> str:
+        """Return the rule as iptables-save prints it, without ``-A CHAIN``.
+
+        ``counters`` is put where ``iptables -S -v`` puts it, before the target.
+        """
+        parts: list[str] = []
+        if self.src:
+            parts.append(self.src.save("-s"))
+        if self.dst:
+            parts.append(self.dst.save("-d"))
+        if self.in_dev:
+            parts.append(f"{'! ' if self.in_inverted else ''}-i {self.in_dev}")
+        if self.out_dev:
+            parts.append(f"{'! ' if self.out_inverted else ''}-o {self.out_dev}")
+        if self.proto:
+            name = PROTOCOLS.get(self.proto, str(self.proto))
+            parts.append(f"{'! ' if self.proto_inverted else ''}-p {name}")
+        if self.fragment:
+            parts.append("-f" if self.fragment > 0 else "! -f")
+        for match in self.matches:
+            text = match.save()
+            parts.append(f"-m {match.name} {text}" if text else f"-m {match.name}")
+        if counters:
+            parts.append(counters)
+        if self.jump:
+            parts.append(f"{'-g' if self.goto else '-j'} {self.jump}")
+            if self.target is not None and (text := self.target.save()):
+                parts.append(text)
+        return " ".join(parts)
+
+    @property
+    def next_chain(self) -> str:
+        """The user chain it jumps to, "" for none."""
+        if self.target is not None or (self.jump in STANDARD_VERDICTS and not self.goto):
+            return ""
+        return self.jump
+
+    @property
+    def needs_conntrack(self) -> bool:
+        return any(match.needs_conntrack for match in self.matches) or (
+            self.target is not None and self.target.needs_conntrack
+        )
+
+
+class Rule:
+    """One rule in one chain."""
+
+    __slots__ = ("counter", "spec")
+
+    def __init__(self, spec: RuleSpec, packets: int = 0, octets: int = 0) -> None:
+        self.spec = spec
+        self.counter = Counter()
+        self.counter.add(packets, octets)
+
+
+# A place in a chain (from 0), the rule that was there, and the new one; without the first it is
+# inserted, without the second deleted.
+Change = tuple[int, Rule | None, Rule | None]
+
+
+class Shape(NamedTuple):
+    """What the rules of a chain mean to their table, whatever addresses they name.
+
+    ``jumps`` has the target of each rule that jumps, ``limits`` the built-in chains that may lead
+    here, for each match and target that has such a limit.  Those of a chain that brings others are
+    of all together, and packets get ``below`` chains deeper at least.
+    """
+
+    size: int
+    jumps: tuple[str, ...]
+    limits: tuple[frozenset[str], ...]
+    below: int = 0
+
+
+class Unread(NamedTuple):
+    """Rules that are read when they are first needed."""
+
+    shape: Shape
+    read: Callable[[], list[Rule]]
+
+
+class Chain:
+    """A list of rules; ``policy`` is "" for a user chain.
+
+    As long as there is ``unread``, these are its rules, and ``rules`` reads them.
+
+    ``compiled`` is made when the first packet comes after a change; from ``outdated``, if there is
+    that.  Of the bounds in ``checks``, ``height`` is 0 as long as it is unknown.
+    """
+
+    __slots__ = (
+        "_rules",
+        "bases",
+        "compiled",
+        "counter",
+        "height",
+        "name",
+        "outdated",
+        "policy",
+        "unread",
+    )
+
+    def __init__(self, name: str, policy: str = "") -> None:
+        self.name = name
+        self.policy = policy
+        self.counter = Counter()
+        self._rules: list[Rule] = []
+        self.unread: Unread | None = None
+        self.compiled: CompiledChain | None = None
+        self.outdated: tuple[CompiledChain, list[Change]] | None = None
+        self.height = 0
+        self.bases: frozenset[str] = frozenset([name] if policy else [])
+
+    @property
+    def rules(self) -> list[Rule]:
+        """The rules in order; a change makes a new list."""
+        if self.unread is not None:
+            self.rules = self.unread.read()
+        return self._rules
+
+    @rules.setter
+    def rules(self, rules: list[Rule]) -> None:
+        self._rules, self.unread = rules, None
+
+    @property
+    def size(self) -> int:
+        """The number of rules, with those of the chains that it brings."""
+        return len(self._rules) if self.unread is None else self.unread.shape.size
+
+    def outdate(self, changes: list[Change] | None) -> None:
+        """Note that the rules have changed; None if they were written anew."""
+        if self.compiled is not None:
+            self.outdated = self.compiled, []
+            self.compiled = None
+        if self.outdated is None:
+            return
+        if changes is None or len(self.outdated[1]) + len(changes) > len(self.rules) // 4:
+            self.outdated = None
+        else:
+            self.outdated[1].extend(changes)
+
+
+class Table:
+    """One table; its user chains are kept sorted by name when shown, by creation here.
+
+    ``present`` are the chains that are made.  Those ``bringing`` others make them when their own
+    rules are read, see ``unread.py``; each has there how it counts in ``size`` and ``references``.
+    """
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.builtins = TABLES[name]
+        self.present: dict[str, Chain] = {n: Chain(n, "ACCEPT") for n in self.builtins}
+        self.chains = Chains(self)
+        self.bringing: dict[str, tuple[int, Mapping[str, int]]] = {}
+        # How the names of chains begin that others bring.
+        self.brought: dict[str, None] = {}
+        # The number of rules, and of those that jump to each user chain.
+        self.size = 0
+        self.references: dict[str, int] = {}
+
+    def count(self, size: int, references: Mapping[str, int], sign: int = 1) -> None:
+        """Take into account so many more rules, and jumps to chains; with ``sign`` -1, fewer."""
+        self.size += sign * size
+        for name, change in references.items():
+            if number := self.references.get(name, 0) + sign * change:
+                self.references[name] = number
+            else:
+                self.references.pop(name, None)
+
+    def make_all(self) -> None:
+        """Make the chains that others bring."""
+        for name in [*self.bringing]:
+            self.make(name)
+
+    def make(self, name: str) -> None:
+        """Make the chains that this one brings, if it does: by reading its rules."""
+        if name in self.bringing:
+            assert self.present[name].rules is not None
+
+    def ordered(self) -> Iterator[Chain]:
+        """Built-in chains in hook order, then user chains by name, as every listing has them."""
+        for name in self.builtins:
+            yield self.chains[name]
+        for name in sorted(self.chains):
+            if name not in self.builtins:
+                yield self.chains[name]
+
+
+class Chains(Mapping[str, Chain]):
+    """All chains of a table by name, also those that are made when somebody asks for them."""
+
+    def __init__(self, table: Table) -> None:
+        self._table = table
+
+    def __getitem__(self, name: str) -> Chain:
+        table = self._table
+        if table.bringing and name not in table.present and name.startswith((*table.brought,)):
+            table.make_all()
+        return table.present[name]
+
+    def __iter__(self) -> Iterator[str]:
+        self._table.make_all()
+        return iter(self._table.present)
+
+    def __len__(self) -> int:
+        self._table.make_all()
+        return len(self._table.present)

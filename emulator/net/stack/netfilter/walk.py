@@ -1,0 +1,324 @@
+"""Compile chains to closures and walk packets through them.
+
+A chain of many rules is indexed: rules that name one destination address, or one destination port,
+are tried only for packets that have it.  A rule that cannot match would not have counted either,
+so the counters are those of a walk over every rule.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.stack.netfilter.extension import (
+    ACCEPT_VERDICT,
+    Action,
+    Predicate,
+    Verdict,
+)
+from podwire.emulator.net.stack.netfilter.matches.fields import device_matches
+from podwire.emulator.net.stack.netfilter.matches.transport import TcpMatch, UdpMatch
+from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.emulator.net.stack.flow_cache.log import FlowLog
+    from podwire.emulator.net.stack.netfilter.extension import RuleEnvironment
+    from podwire.emulator.net.stack.netfilter.rules import (
+        Chain,
+        Change,
+        NetworkTest,
+        Rule,
+        RuleSpec,
+        Table,
+    )
+
+# Below this many rules a plain walk is faster than the index.
+INDEX_MIN_RULES = 8
+# Merged rule lists kept a chain: one for each (address, port) pair that occurs in its rules and in
+# traffic.  Scans over all ports of all addresses must not fill the memory.
+MAX_MERGED: Final = 4096
+
+CONTINUE, VERDICT, JUMP, GOTO, ACTION = range(5)
+_DESCENDS: Final = (JUMP, GOTO)
+
+
+class CompiledRule:
+    """A rule ready to run.  ``kind`` says which of the last three fields counts.
+
+    ``order`` grows along the chain.
+    """
+
+    __slots__ = (
+        "action",
+        "chain",
+        "kind",
+        "order",
+        "rule",
+        "table_name",
+        "tests",
+        "verdict",
+    )
+
+    def __init__(self, rule: Rule, order: float, table_name: str) -> None:
+        self.rule = rule
+        self.order = order
+        self.table_name = table_name
+        self.tests: tuple[Predicate, ...] = ()
+        self.kind = CONTINUE
+        self.verdict: Verdict | None = None
+        self.chain: Chain | None = None
+        self.action: Action | None = None
+
+
+class CompiledChain:
+    """The rules of a chain in order, and the index over them."""
+
+    __slots__ = ("_by_dst", "_by_port", "_indexed", "_merged", "_other", "name", "rules")
+
+    def __init__(self, name: str, rules: list[CompiledRule]) -> None:
+        self.name = name
+        self.rules = rules
+        self._indexed = len(rules) >= INDEX_MIN_RULES
+        self._by_dst: dict[int, list[CompiledRule]] = {}
+        self._by_port: dict[int, list[CompiledRule]] = {}
+        self._other: list[CompiledRule] = []
+        self._merged: dict[tuple[int | None, int | None], list[CompiledRule]] = {}
+        if self._indexed:
+            for rule in rules:
+                self._index(rule)
+
+    def text(self, entry: CompiledRule, notes: Mapping[str, str]) -> str:
+        """Name a rule as drops and traces do, with the note on its chain."""
+        body = entry.rule.spec.save()
+        note = notes.get(f"{entry.table_name} {self.name}")
+        place = f"{self.name} rule {self.rules.index(entry) + 1}" + (f" ({note})" if note else "")
+        return f"{entry.table_name} {place}: -A {self.name} {body}".rstrip()
+
+    def _index(self, entry: CompiledRule) -> None:
+        self._bucket(entry.rule.spec).append(entry)
+
+    def _bucket(self, spec: RuleSpec) -> list[CompiledRule]:
+        """The part of the index that a rule belongs to."""
+        if spec.dst is not None and spec.dst.mask == 0xFFFFFFFF and not spec.dst.inverted:
+            return self._by_dst.setdefault(spec.dst.network, [])
+        for match in spec.matches:
+            if isinstance(match, TcpMatch | UdpMatch) and match.dport.exact is not None:
+                return self._by_port.setdefault(match.dport.exact, [])
+        return self._other
+
+    def edit(self, changes: list[Change], compile_rule: Callable[[Rule], CompiledRule]) -> bool:
+        """Make the changes of the chain here, too; False if the chain must be compiled anew."""
+        if not self._indexed:
+            return False
+        self._merged.clear()
+        rules = self.rules
+        for index, old, new in changes:
+            if old is not None:
+                gone = rules.pop(index)
+                self._bucket(gone.rule.spec).remove(gone)
+            if new is not None:
+                entry = compile_rule(new)
+                before = rules[index - 1].order if index else 0.0
+                after = rules[index].order if index < len(rules) else before + 2
+                entry.order = (before + after) / 2
+                if not before < entry.order < after:
+                    return False
+                rules.insert(index, entry)
+                self._index(entry)
+        return True
+
+    def candidates(self, packet: Packet) -> list[CompiledRule]:
+        """Return, in order, the rules that could match a packet."""
+        if not self._indexed:
+            return self.rules
+        key = (
+            packet.dst if packet.dst in self._by_dst else None,
+            packet.dport if packet.dport in self._by_port else None,
+        )
+        merged = self._merged.get(key)
+        if merged is None and len(self._other) == len(self.rules):
+            return self.rules
+        if merged is None:
+            rules = list(self._other)
+            if key[0] is not None:
+                rules += self._by_dst[key[0]]
+            if key[1] is not None:
+                rules += self._by_port[key[1]]
+            merged = sorted(rules, key=lambda rule: rule.order)
+            if len(self._merged) >= MAX_MERGED:
+                self._merged.clear()
+            self._merged[key] = merged
+        return merged
+
+
+class Walker:
+    """Runs the chains of one namespace."""
+
+    def __init__(self, env: RuleEnvironment, netns: str) -> None:
+        self._env = env
+        self._netns = netns
+
+    def run(
+        self, table: Table, chain: Chain, packet: Packet, in_dev: str, out_dev: str
+    ) -> Drop | None:
+        """Walk a built-in chain; its policy decides if no rule does."""
+        verdict = self._walk(table, chain, packet, in_dev, out_dev)
+        if verdict is None:
+            counter = chain.counter
+            counter.packets += 1
+            counter.bytes += len(packet.data)
+            if packet.flow is not None:
+                packet.flow.counters.append(counter)
+            if chain.policy != "DROP":
+                return None
+            detail = f"{table.name} {chain.name} policy DROP"
+            if packet.trace is not None:
+                packet.trace.step(self._netns, "hook", detail, packet)
+            return Drop(DropReason.NETFILTER_DROP, detail)
+        return verdict if isinstance(verdict, Drop) else None
+
+    def _walk(
+        self, table: Table, chain: Chain, packet: Packet, in_dev: str, out_dev: str
+    ) -> Verdict | None:
+        compiled = chain.compiled
+        if compiled is None:
+            compiled = chain.compiled = compile_chain(chain, table, self._env)
+        flow: FlowLog | None = packet.flow
+        notes = self._env.notes
+        for entry in compiled.candidates(packet):
+            for test in entry.tests:
+                if not test(packet, in_dev, out_dev):
+                    break
+            else:
+                counter = entry.rule.counter
+                counter.packets += 1
+                counter.bytes += len(packet.data)
+                if flow is not None:
+                    flow.counters.append(counter)
+                if packet.trace is not None:
+                    packet.trace.step(self._netns, "hook", compiled.text(entry, notes), packet)
+                kind = entry.kind
+                if kind == CONTINUE:
+                    continue
+                if kind in _DESCENDS:
+                    assert entry.chain is not None
+                    verdict = self._walk(table, entry.chain, packet, in_dev, out_dev)
+                    if verdict is not None or kind == GOTO:
+                        return verdict
+                elif kind == VERDICT:
+                    verdict = entry.verdict
+                    if isinstance(verdict, Drop):
+                        return verdict._replace(detail=compiled.text(entry, notes))
+                    return verdict
+                else:
+                    assert entry.action is not None
+                    verdict = entry.action(packet, in_dev, out_dev)
+                    if verdict is None:
+                        continue
+                    if isinstance(verdict, Drop):
+                        return verdict._replace(
+                            detail=f"{compiled.text(entry, notes)} ({verdict.detail})"
+                        )
+                    return verdict
+        return None
+
+
+def compile_chain(chain: Chain, table: Table, env: RuleEnvironment) -> CompiledChain:
+    """Turn the rules of a chain into closures."""
+
+    def compile_rule(rule: Rule, order: float = 0) -> CompiledRule:
+        return _compile_rule(rule, order, table, env)
+
+    outdated, chain.outdated = chain.outdated, None
+    if outdated is not None and outdated[0].edit(outdated[1], compile_rule):
+        return outdated[0]
+    rules = [compile_rule(rule, number) for number, rule in enumerate(chain.rules, 1)]
+    return CompiledChain(chain.name, rules)
+
+
+def _compile_rule(rule: Rule, order: float, table: Table, env: RuleEnvironment) -> CompiledRule:
+    entry = CompiledRule(rule, order, table.name)
+    spec = rule.spec
+    tests = _header_tests(spec)
+    for match in spec.matches:
+        predicate = match.compile(env)
+        if predicate is not None:
+            tests.append(_uncached(predicate) if match.volatile else predicate)
+    entry.tests = tuple(tests)
+    if spec.target is not None:
+        entry.kind, entry.action = ACTION, spec.target.compile(env)
+    elif spec.jump == "ACCEPT":
+        entry.kind, entry.verdict = VERDICT, ACCEPT_VERDICT
+    elif spec.jump == "DROP":
+        entry.kind, entry.verdict = VERDICT, Drop(DropReason.NETFILTER_DROP)
+    elif spec.jump == "RETURN":
+        # None ends the walk of this chain: its caller goes on, or the policy decides.
+        entry.kind = VERDICT
+    elif spec.jump:
+        entry.kind = GOTO if spec.goto else JUMP
+        entry.chain = table.present[spec.jump]
+    return entry
+
+
+def _uncached(predicate: Predicate) -> Predicate:
+    """Mark the flow of every packet that gets as far as this match as not cacheable."""
+
+    def test(packet: Packet, in_dev: str, out_dev: str) -> bool:
+        if packet.flow is not None:
+            packet.flow.cacheable = False
+        return predicate(packet, in_dev, out_dev)
+
+    return test
+
+
+def _header_tests(spec: RuleSpec) -> list[Predicate]:
+    tests: list[Predicate] = []
+    if spec.dst is not None:
+        tests.append(_dst_test(spec.dst))
+    if spec.proto:
+        tests.append(_proto_test(spec.proto, spec.proto_inverted))
+    if spec.src is not None:
+        tests.append(_src_test(spec.src))
+    if spec.in_dev:
+        tests.append(_in_test(spec.in_dev, spec.in_inverted))
+    if spec.out_dev:
+        tests.append(_out_test(spec.out_dev, spec.out_inverted))
+    if spec.fragment:
+        wanted = spec.fragment > 0
+        tests.append(
+            lambda packet, _in, _out: bool(packet.data[6] & 0x1F or packet.data[7]) is wanted
+        )
+    return tests
+
+
+def _src_test(test: NetworkTest) -> Predicate:
+    network, mask, inverted = test
+    if inverted:
+        return lambda packet, _in, _out: packet.src & mask != network
+    if mask == 0xFFFFFFFF:
+        return lambda packet, _in, _out: packet.src == network
+    return lambda packet, _in, _out: packet.src & mask == network
+
+
+def _dst_test(test: NetworkTest) -> Predicate:
+    network, mask, inverted = test
+    if inverted:
+        return lambda packet, _in, _out: packet.dst & mask != network
+    if mask == 0xFFFFFFFF:
+        return lambda packet, _in, _out: packet.dst == network
+    return lambda packet, _in, _out: packet.dst & mask == network
+
+
+def _proto_test(proto: int, inverted: bool) -> Predicate:
+    if inverted:
+        return lambda packet, _in, _out: packet.proto != proto
+    return lambda packet, _in, _out: packet.proto == proto
+
+
+def _in_test(dev: str, inverted: bool) -> Predicate:
+    return lambda _packet, in_dev, _out: device_matches(in_dev, dev) is not inverted
+
+
+def _out_test(dev: str, inverted: bool) -> Predicate:
+    return lambda _packet, _in, out_dev: device_matches(out_dev, dev) is not inverted

@@ -1,0 +1,49 @@
+"""TCP sockets in LISTEN."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.net.stack.sock.table import SocketTable
+    from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
+
+SOMAXCONN: Final = 4096  # net.core.somaxconn: a larger backlog is cut to this
+
+
+def _nothing() -> None:
+    """The default of ``TcpListener.notify``."""
+
+
+class TcpListener:
+    """A socket in LISTEN; ``notify`` is called when ``accept`` has a connection."""
+
+    __slots__ = ("_table", "accept_queue", "backlog", "half_open", "local", "notify", "overflows")
+
+    def __init__(self, table: SocketTable, local: Endpoint, backlog: int) -> None:
+        self._table = table
+        self.local = local
+        self.backlog = min(max(backlog, 1), SOMAXCONN)
+        self.accept_queue: list[TcpConnection] = []
+        self.half_open = 0
+        self.overflows = 0  # ListenOverflows of netstat -s
+        self.notify: Callable[[], None] = _nothing
+
+    @property
+    def full(self) -> bool:
+        """The accept queue is full (sk_acceptq_is_full: one more than the backlog)."""
+        return len(self.accept_queue) > self.backlog
+
+    def accept(self) -> TcpConnection | None:
+        """Return the oldest established connection, None if there is none."""
+        return self.accept_queue.pop(0) if self.accept_queue else None
+
+    def close(self) -> None:
+        """Stop listening; connections nobody accepted are reset."""
+        self._table.remove_listener(self)
+
+    def forget_notify(self) -> None:
+        """Tell nobody any more."""
+        self.notify = _nothing

@@ -1,0 +1,1 @@
+"""The link transport of node processes: UDP sockets of the host."""

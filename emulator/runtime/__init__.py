@@ -1,1 +1,0 @@
-"""The only generic asyncio glue: clock, randomness, roles, control sockets, underlay, driver."""

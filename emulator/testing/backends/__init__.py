@@ -1,0 +1,1 @@
+"""The two run modes of ``podwire.Cluster``: processes and virtual time."""

@@ -1,0 +1,124 @@
+"""Runs verbs of the command line, in a process of their own."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import subprocess
+import sys
+from typing import Final
+
+import podwire
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.testing.backends.warm import Running, WarmProcess
+
+# Exit code of podwire for a mistake of the caller.
+EXIT_USAGE: Final = 2
+
+_warm: WarmProcess | None = None
+_starts = 0
+
+
+def begin_podwire(verb: str, *options: str) -> Running | None:
+    """Begin to run a verb in the warm process, for ``complete``.
+
+    None if there is none yet: ``run_podwire`` and ``run_podwire_now`` can do it.
+    """
+    return _started_warm((verb, *options), _environment())
+
+
+def complete(running: Running) -> str:
+    """The output of a verb; raises as ``run_podwire`` does."""
+    try:
+        return _result(*running.wait())
+    except BaseException:
+        running.terminate()
+        running.leave()
+        raise
+
+
+async def complete_later(running: Running) -> str:
+    """The same while the event loop goes on."""
+    try:
+        ended = await asyncio.shield(
+            waiting := asyncio.ensure_future(asyncio.to_thread(running.wait))
+        )
+    except asyncio.CancelledError:
+        running.terminate()
+        await waiting
+        running.leave()
+        raise
+    return _result(*ended)
+
+
+async def run_podwire(verb: str, *options: str) -> str:
+    """Run a verb of the command line in a process of its own; returns its output.
+
+    Raises UsageError or PodwireError with what it says when it fails.
+    """
+    process = await asyncio.create_subprocess_exec(
+        *_command(verb, options),
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.PIPE,
+        env=_environment(),
+    )
+    try:
+        out, err = await process.communicate()
+    except asyncio.CancelledError:
+        process.terminate()  # it takes down what it has started
+        await process.wait()
+        raise
+    return _result(process.returncode or 0, out, err)
+
+
+def run_podwire_now(verb: str, *options: str) -> str:
+    """The same for code that is not asynchronous."""
+    done = subprocess.run(
+        _command(verb, options),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        env=_environment(),
+        check=False,
+    )
+    return _result(done.returncode, done.stdout, done.stderr)
+
+
+def expect_more() -> None:
+    """Use the warm process from the first cluster on: others will follow."""
+    global _starts
+    _starts = max(_starts, 1)
+
+
+def _started_warm(argv: tuple[str, ...], environment: dict[str, str]) -> Running | None:
+    """Start a command in the warm process, which is there from a process' second cluster on.
+
+    A single one starts faster alone: it imports while its servers run already.
+    """
+    global _warm, _starts
+    if _warm is not None and _warm.owner != os.getpid():
+        _warm, _starts = None, 0  # this process was forked from a test's
+    _starts += argv[0] == "up"
+    if _starts < 2:
+        return None
+    if _warm is None:
+        _warm = WarmProcess(environment)
+    return _warm.start(argv, environment)
+
+
+def _command(verb: str, options: tuple[str, ...]) -> tuple[str, ...]:
+    return sys.executable, "-m", "podwire", verb, *options
+
+
+def _result(code: int, out: bytes, err: bytes) -> str:
+    if code:
+        text = err.decode(errors="replace").strip().removeprefix("podwire: ")
+        raise (UsageError if code == EXIT_USAGE else PodwireError)(text)
+    return out.decode(errors="replace")
+
+
+def _environment() -> dict[str, str]:
+    """That of this process, with its Podwire first."""
+    ours = os.path.dirname(os.path.dirname(podwire.__file__))
+    path = os.pathsep.join(filter(None, (ours, os.environ.get("PYTHONPATH"))))
+    return {**os.environ, "PYTHONPATH": path}

@@ -1,0 +1,448 @@
+"""The machines of a cluster in virtual time, on the event loop of the test itself."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import shutil
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from podwire.agents.kubelet.logs import LogOptions, read_log
+from podwire.agents.node.core.cuts import Cut, impairment_between, pod_faults
+from podwire.agents.node.observe import Observer
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.failing import check_delay, check_names, plan_program_faults
+from podwire.emulator.cluster.client.links import plan_cut, without_cut
+from podwire.emulator.cluster.client.tracing import (
+    DEFAULT_TIMEOUT_S,
+    find_ends,
+    follow,
+    pod_names,
+    program_faults,
+)
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster, VirtualNode
+from podwire.emulator.host.sockets.control import Call
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.net.sim.world import World
+from podwire.emulator.net.stack.devices.cables import Cables
+from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
+from podwire.emulator.testing.backends.machines import Machines
+from podwire.emulator.testing.capturing import capture
+from podwire.emulator.testing.observed import Completed
+from podwire.emulator.userland.shell.context import Buffer, Pipe
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+    from pathlib import Path
+
+    from podwire.agents.kubelet.container import Container
+    from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.testing.observed import CapturedPacket
+
+P = TypeVar("P", bound=asyncio.BaseProtocol)
+D = TypeVar("D", bound=asyncio.DatagramProtocol)
+
+DEFAULT_NODES: Final = 3
+
+
+class Simulated(Machines):
+    """One machine for each node, and two for the API server and etcd."""
+
+    def __init__(self, file_text: str | None, options: dict[str, Any], *, dns: bool) -> None:
+        """``options`` are those of ``load_spec``."""
+        self._spec = load_spec(file_text, **options)
+        self._has_file = file_text is not None
+        self._dns = dns
+        self._cluster: VirtualCluster | None = None
+        self._cuts: tuple[Cut, ...] = ()
+        self._folder: Path | None = None
+        # Servers that are slow, with their delay, or silent: 0.
+        self._late: dict[str, float] = {}
+
+    async def start(self) -> None:
+        """See ``Machines``."""
+        loop = asyncio.get_running_loop()
+        if not isinstance(loop, SimLoop):
+            raise UsageError(
+                'a cluster with time="virtual" needs the simulated event loop: use '
+                'podwire.run(main, time="virtual", seed=…), or in tests '
+                '@pytest.mark.podwire(time="virtual", seed=…)'
+            )
+        remove_leftovers()
+        self._folder = make_folder()
+        world = World.of(loop)
+        self._cluster = await VirtualCluster.start(
+            world,
+            self._spec.network,
+            self._folder,
+            nodes=len(self._spec.nodes),
+            dns=self._dns,
+            timings=self._spec.timings,
+            rbac=self._spec.rbac,
+            proxy_mode=self._spec.proxy_mode,
+            emulates_control=self._has_file and self._spec.emulates_control,
+        )
+        world.trace.is_kept = False  # nobody reads it from here on
+
+    async def stop(self) -> None:
+        """See ``Machines``."""
+        if self._cluster is not None:
+            await self._cluster.stop()
+        if self._folder is not None:
+            shutil.rmtree(self._folder, ignore_errors=True)
+
+    def _known(self) -> VirtualCluster:
+        if self._cluster is None:
+            raise UsageError("the cluster is not running: use 'async with Cluster(…) as cluster'")
+        return self._cluster
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """See ``Machines``."""
+        return tuple(node.name for node in self._known().nodes)
+
+    @property
+    def kubeconfig(self) -> Path:
+        """There is none: kubectl and others live in real time."""
+        raise UsageError(
+            "a cluster in virtual time has no kubeconfig: real clients cannot follow its clock"
+        )
+
+    def client(self) -> RestClient:
+        """See ``Machines``."""
+        return self._known().make_client()
+
+    def _node(self, name: str) -> VirtualNode:
+        for node in self._known().nodes:
+            if node.name == name:
+                return node
+        raise PodwireError(f"unknown node {name!r} (available: {', '.join(self.nodes)})")
+
+    async def container(self, api: RestClient, namespace: str, pod: str, name: str) -> Container:
+        """A running container of a pod, the first by default; raises PodwireError."""
+        running = [node for node in self._known().nodes if node.host.is_up]
+        workers = [each for node in running if (each := node.kubelet.find(namespace, pod))]
+        worker = workers[0] if len(workers) == 1 else None
+        if worker is None:  # otherwise no API server is needed
+            found = await api.get(PODS, namespace, pod)
+            node = self._node(found["spec"].get("nodeName") or "")
+            worker = node.kubelet.find(namespace, pod) if node.host.is_up else None
+        containers = {} if worker is None else worker.containers
+        container = containers.get(name) if name else next(iter(containers.values()), None)
+        if container is None:
+            raise PodwireError(f"{pod}: container {name or ''} is not running".replace("  ", " "))
+        return container
+
+    def network(self, api: RestClient, namespace: str, pod: str) -> AsyncioNetwork:
+        """See ``Machines``."""
+        return _ContainerNetwork(lambda: self.container(api, namespace, pod, ""))
+
+    def host_network(self) -> AsyncioNetwork:
+        """Programs of this machine cannot follow the clock."""
+        raise UsageError("a cluster in virtual time has no URL for real clients: use session()")
+
+    async def until_applied(self, version: int, service_version: int) -> None:
+        """See ``Machines``."""
+        running = [node for node in self._known().nodes if node.host.is_up]
+        await asyncio.gather(
+            *(node.rules.until(version) for node in running),
+            *(node.service_rules.until(service_version) for node in running),
+        )
+
+    async def run_on_node(self, node: str, argv: Sequence[str], stdin: str) -> Completed:
+        """See ``Machines``."""
+        if stdin:
+            raise UsageError("commands on nodes have no standard input in virtual time")
+        code, out, err = await self._node(node).execute(argv)
+        return Completed(code, out, err)
+
+    async def run_in_pod(
+        self,
+        api: RestClient,
+        namespace: str,
+        pod: str,
+        argv: Sequence[str],
+        container: str,
+        stdin: str,
+    ) -> Completed:
+        """See ``Machines``."""
+        found = await self.container(api, namespace, pod, container)
+        out, err, pipe = Buffer(), Buffer(), Pipe()
+        pipe.write(stdin.encode())
+        pipe.close_write()
+        code = await found.execute(
+            argv, stdin=pipe.reader, stdout=out, stderr=err, interrupt=asyncio.Event()
+        )
+        return Completed(code, out.text, err.text)
+
+    async def logs(
+        self, api: RestClient, namespace: str, pod: str, container: str, previous: bool
+    ) -> str:
+        """See ``Machines``."""
+        found = await api.get(PODS, namespace, pod)
+        node = self._node(found["spec"].get("nodeName") or "")
+        worker = node.kubelet.find(namespace, pod)
+        name = container or found["spec"]["containers"][0]["name"]
+        log = None if worker is None else worker.logs.find(name, previous=previous)
+        if log is None:
+            raise PodwireError(f"{pod}: container {name} has no log")
+        clock = self._known().world.clock
+        return b"".join([part async for part in read_log(log, LogOptions(), clock)]).decode(
+            errors="replace"
+        )
+
+    def _control(self, node: VirtualNode) -> _Control:
+        return _Control(Observer(node.kernel, self._known().world.env(f"{node.name} observer")))
+
+    @contextlib.asynccontextmanager
+    async def capture(
+        self, api: RestClient, namespace: str, where: str, interface: str
+    ) -> AsyncGenerator[list[CapturedPacket]]:
+        """See ``Machines``."""
+        if where in self.nodes:
+            node = self._node(where)
+            address = node.address
+        else:
+            pod = await api.get(PODS, namespace, where)
+            node = self._node(pod["spec"].get("nodeName") or "")
+            address = pod["status"]["podIP"]
+        async with capture(self._control(node), address, interface) as packets:
+            yield packets
+
+    def _status(self) -> dict[str, Any]:
+        """What ``podwire status -o json`` would say, as far as traces and cuts ask."""
+        cluster = self._known()
+        nodes = [{"name": node.name, "ip": node.address} for node in cluster.nodes]
+        servers = {name: {"name": name, "ip": ip} for name, ip in cluster.servers.items()}
+        return {"nodes": nodes, "network": cluster.network.name, **servers}
+
+    async def trace(
+        self, api: RestClient, namespace: str, source: str, target: str, udp: bool
+    ) -> Traced:
+        """See ``Machines``."""
+        status, nodes = self._status(), self._known().nodes
+        ends = await find_ends(api, status, source, target, namespace, udp)
+        controls = {node.name: self._control(node) for node in nodes if node.host.is_up}
+        silent = {node.name: f"{node.name} is down" for node in nodes if not node.host.is_up}
+        names = await pod_names(api)
+        cuts, timeout_s = self._cuts, DEFAULT_TIMEOUT_S
+        traced = await follow(api, status, ends, names, controls, silent, cuts, udp, timeout_s)
+        return traced._replace(faults=tuple(program_faults(cuts)))
+
+    @contextlib.asynccontextmanager
+    async def bad_link(
+        self, api: RestClient, near: str, far: str | None, one_way: bool, **impairment: Any
+    ) -> AsyncGenerator[None]:
+        """See ``Machines``."""
+
+        async def list_pods() -> Any:
+            return (await api.list(PODS)).items
+
+        made = await plan_cut(self._status(), list_pods, near, far, one_way=one_way, **impairment)
+        self._apply((*self._cuts, made))
+        try:
+            yield
+        finally:
+            self._apply(without_cut(self._cuts, made))
+
+    def _apply(self, cuts: tuple[Cut, ...]) -> None:
+        """Change the wires of all machines."""
+        self._cuts = cuts
+        cluster = self._known()
+        machines = cluster.machines()
+        for node in cluster.nodes:
+            node.programs.apply(cuts)
+        between_machines = [cut for cut in cuts if not (cut.pods or cut.program)]
+        between_pods = [cut for cut in cuts if cut.pods]
+        for name, (_, kernel) in machines.items():
+            eth0 = kernel.root.device("eth0")
+            assert isinstance(eth0, Underlay)
+            links = {
+                ip: impairment_between(between_machines, name, other)
+                for other, (ip, _) in machines.items()
+            }
+            eth0.wire = (
+                Wire(links, None, cluster.world.rng("wire", name)) if between_machines else None
+            )
+            kernel.cables = Cables(kernel, pod_faults(between_pods)) if between_pods else None
+            kernel.invalidate_flows()
+        for node in cluster.nodes:
+            node.break_links(
+                frozenset(
+                    ip
+                    for server, ip in cluster.servers.items()
+                    for ends in ((node.name, server), (server, node.name))
+                    if impairment_between(between_machines, *ends) is not None
+                )
+            )
+
+    @contextlib.asynccontextmanager
+    async def failing(
+        self, api: RestClient, name: str, fault: str, delay_s: float = 0
+    ) -> AsyncGenerator[None]:
+        """See ``Machines``.
+
+        What hangs or is slow goes on, but its packets get lost or come late: others see no
+        difference.
+        """
+
+        async def list_pods() -> Any:
+            return (await api.list(PODS)).items
+
+        check_delay(fault, delay_s)
+        check_names(self._status(), [name], fault)
+        cuts = await plan_program_faults(self._status(), list_pods, name, fault, delay_s)
+        is_server = name in self._known().servers
+        if not cuts and not is_server and fault in ("crash", "poweroff"):
+            node = self._node(name)
+            await (node.kill() if fault == "crash" else node.crash())
+            try:
+                yield
+            finally:
+                node.start()
+                await self._known().until_ready()
+                self._apply(self._cuts)
+            return
+        if is_server and fault == "crash":
+            raise UsageError(f"{name} cannot crash in virtual time: use hang")
+        cuts = cuts or (Cut((name,), loss=0 if delay_s else 100, delay_s=delay_s),)
+        self._apply((*self._cuts, *cuts))
+        if is_server:
+            self._late[name] = delay_s
+            self._delay_servers()
+        try:
+            yield
+        finally:
+            if is_server:
+                del self._late[name]
+                self._delay_servers()
+            self._apply(functools.reduce(without_cut, cuts, self._cuts))
+
+    def _delay_servers(self) -> None:
+        """Let requests that are no packets of nodes come late, or never."""
+        cluster = self._known()
+        fabric = cluster.world.fabric
+        fabric.heal()
+        here = fabric.find(fabric.resolve_here())
+        for name in cluster.servers:
+            server, delay_s = fabric.find(name), self._late.get(name)
+            others = [fabric.find(each) for each in cluster.servers if each != name]
+            for other in (here, *others):
+                if delay_s == 0:
+                    fabric.partition([server], [other])
+                late = max(delay_s or 0, self._late.get(other.name, 0))
+                fabric.set_quality(server, other, LinkQuality(late) if late else LinkQuality())
+
+
+class _Control:
+    """The control socket of a node without the socket."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._handlers = observer.handlers()
+
+    async def call(self, method: str, **params: Any) -> Any:
+        """See ``ControlClient``."""
+        outcome = self._handlers[method](Call(method, params))
+        assert inspect.isawaitable(outcome)
+        return await outcome
+
+    async def stream(
+        self, method: str, *, feed: AsyncIterator[Any] | None = None, **params: Any
+    ) -> AsyncGenerator[Any, None]:
+        """See ``ControlClient``."""
+        call = Call(method, params)
+
+        async def pass_on() -> None:
+            if feed is not None:
+                async for value in feed:
+                    call.feed.put_nowait(value)
+
+        feeding = asyncio.create_task(pass_on(), name="capture.feed")
+        items = self._handlers[method](call)
+        assert inspect.isasyncgen(items)
+        try:
+            async for item in items:
+                yield item
+        finally:
+            feeding.cancel()
+            await items.aclose()
+
+
+class _ContainerNetwork(AsyncioNetwork):
+    """The network of the container that a pod runs now; its servers end with it."""
+
+    def __init__(self, find: Callable[[], Any]) -> None:
+        self._find = find
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    async def getaddrinfo(self, host: str) -> list[str]:
+        """See ``AsyncioNetwork``."""
+        found: list[str] = await (await self._find()).network.getaddrinfo(host)
+        return found
+
+    async def create_connection(
+        self, factory: Callable[[], P], host: str, port: int, **options: Any
+    ) -> tuple[asyncio.Transport, P]:
+        """See ``AsyncioNetwork``."""
+        container = await self._find()
+        made: tuple[asyncio.Transport, P]
+        made = await container.network.create_connection(factory, host, port, **options)
+        return made
+
+    async def create_server(
+        self,
+        factory: Callable[[], asyncio.BaseProtocol],
+        host: str | None,
+        port: int,
+        **options: Any,
+    ) -> _ContainerServer:
+        """See ``AsyncioNetwork``."""
+        container = await self._find()
+        server = await container.network.create_server(factory, host, port, **options)
+        return _ContainerServer(server, container)
+
+    async def create_datagram_endpoint(
+        self,
+        factory: Callable[[], D],
+        local_addr: tuple[str, int] | None = None,
+        remote_addr: tuple[str, int] | None = None,
+    ) -> tuple[asyncio.DatagramTransport, D]:
+        """See ``AsyncioNetwork``."""
+        network = (await self._find()).network
+        made: tuple[asyncio.DatagramTransport, D]
+        made = await network.create_datagram_endpoint(factory, local_addr, remote_addr)
+        return made
+
+
+class _ContainerServer:
+    """A listening socket that is closed when its container ends."""
+
+    def __init__(self, server: Any, container: Container) -> None:
+        self.address = server.address
+        self._server = server
+        self._living = container.beside(asyncio.Event().wait(), "server")
+        self._living.add_done_callback(lambda _: server.close())
+
+    def is_serving(self) -> bool:
+        """Whether it accepts connections."""
+        return not self._living.done()
+
+    def close(self) -> None:
+        """Stop listening."""
+        self._living.cancel()
+
+    async def wait_closed(self) -> None:
+        """Wait until it does not listen any more."""
+        await asyncio.wait({self._living})

@@ -1,0 +1,193 @@
+"""The process of ``warm.py``, which imports Podwire and forks itself for each command.
+
+Like the zygote of a cluster it must not have threads, event loops or open connections.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import datetime
+import gc
+import importlib
+import os
+import select
+import socket
+import ssl
+import sys
+import tempfile
+from pathlib import Path
+from typing import Final, NoReturn
+
+import msgpack
+
+from podwire.emulator.base.cpython.generated_code import generated_code
+from podwire.emulator.base.cpython.immortal import make_all_immortal
+from podwire.emulator.base.cpython.late_certificates import import_aiohttp
+from podwire.emulator.base.cpython.memory import fill_gaps, use_large_pages
+from podwire.emulator.base.cpython.order import intern_names, move_code_together
+from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.cpython.signals import remember_signals
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tls.buffers import warm_up_handshakes
+from podwire.emulator.cluster.components.role_table import have_ready
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.state.home import home
+from podwire.emulator.cluster.supervisor.caller import expect_message
+from podwire.emulator.cluster.supervisor.zygote import hide_objects
+from podwire.emulator.host.linux import calls
+from podwire.emulator.testing.backends.warm import MAX_REQUEST_BYTES
+
+# Those of the Corefile that a new cluster has.
+DNS_PLUGINS: Final = ("cache", "forward", "kubernetes", "loadbalance")
+# The command line, which is no part of this room: it is run as by ``python -m podwire``.
+PROGRAM: Final = "podwire.command"
+# Beside the code of the control plane and of nodes.
+MODULES: Final = (
+    PROGRAM,
+    "podwire.emulator.cli.lifecycle.down",
+    "podwire.emulator.cli.main",
+    "podwire.emulator.cli.lifecycle.up",
+    "podwire.emulator.cluster.state.authority",
+    "podwire.emulator.cluster.components.etcd_role",
+    "podwire.emulator.cluster.state.kubeconfig",
+    "podwire.emulator.cluster.supervisor.launch",
+    "yaml",
+    # Cluster DNS, which every cluster has, and what signs tokens.
+    "jwt",
+    "podwire.emulator.userland.dns.asking",
+    "podwire.emulator.userland.images.coredns",
+    *(f"podwire.emulator.userland.dns.core.plugins.{name}" for name in DNS_PLUGINS),
+)
+
+
+class _Server:
+    def __init__(self, requests: socket.socket, owner: int) -> None:
+        self._requests = requests
+        self._owner = calls.pidfd_open(owner)
+        # The descriptor of a running command → its pid, and where its end is told.
+        self._commands: dict[int, tuple[int, int]] = {}
+
+    def serve(self) -> None:
+        """Run commands until the owner ends."""
+        while True:
+            watched = [self._requests.fileno(), self._owner, *self._commands]
+            readable, _, _ = select.select(watched, [], [])
+            for command in self._commands.keys() & set(readable):
+                self._tell_end(command)
+            if self._owner in readable:
+                return
+            if self._requests.fileno() in readable:
+                request, descriptors, _, _ = socket.recv_fds(self._requests, MAX_REQUEST_BYTES, 3)
+                if not request:
+                    return
+                self._start(request, *descriptors)
+
+    def _start(self, request: bytes, answers: int, out: int, err: int) -> None:
+        pid = os.fork()
+        if pid == 0:
+            # The cluster would keep them open.
+            for descriptor in (self._requests.fileno(), self._owner):
+                os.close(descriptor)
+            for command, (_, others) in self._commands.items():
+                os.close(command)
+                os.close(others)
+            expect_message(answers)
+            _run(request, out, err)
+        os.close(out)
+        os.close(err)
+        self._commands[calls.pidfd_open(pid)] = pid, answers
+        os.write(answers, str(pid).encode())
+
+    def _tell_end(self, command: int) -> None:
+        pid, answers = self._commands.pop(command)
+        os.close(command)
+        _, status = os.waitpid(pid, 0)
+        with contextlib.suppress(OSError):  # nobody waits for it, as it has told its success
+            os.write(answers, str(os.waitstatus_to_exitcode(status)).encode())
+        os.close(answers)
+
+
+def _run(request: bytes, out: int, err: int) -> NoReturn:
+    code = 1
+    try:
+        os.dup2(out, 1)
+        os.dup2(err, 2)
+        os.close(out)
+        os.close(err)
+        argv, folder, environment = msgpack.unpackb(request)
+        os.chdir(folder)
+        os.environ.clear()
+        os.environ.update(environment)
+        code = importlib.import_module(PROGRAM).main(argv)
+        sys.stdout.flush()
+        sys.stderr.flush()
+    except SystemExit as end:
+        code = end.code if isinstance(end.code, int) else 1
+    except BaseException:
+        sys.excepthook(*sys.exc_info())
+    finally:
+        os._exit(code)
+
+
+def _import_all() -> None:
+    """Do what every cluster's start would do again, for the default network."""
+    network = load_spec("").network
+    order = OrderFile(network.name).order
+    intern_names(order)
+    generated = generated_code()
+    with generated.in_use(with_attrs=True):
+        import_aiohttp()
+        for module in MODULES:
+            importlib.import_module(module)
+        from podwire.agents.apiserver.definitions import shapes
+        from podwire.emulator.cluster.components import control_plane_role, roles
+
+        control_plane_role.import_code()
+        network.control_plane()
+        roles.share_code(network)
+    generated.save()
+    shapes()  # of all kinds: each control plane would read them
+    remember_signals()
+    _prepare_credentials()
+    fill_gaps()
+    move_code_together(order)
+    make_all_immortal()
+    have_ready(network.name)
+
+
+def _prepare_credentials() -> None:
+    """Make what all clusters share of them, and fill OpenSSL's tables by a first handshake."""
+    from podwire.emulator.cluster.state.credentials import Basis, Credentials
+    from podwire.emulator.cluster.supervisor.launch import share_basis
+
+    now = datetime.datetime.now(datetime.UTC)
+    with tempfile.TemporaryDirectory(prefix="podwire-") as folder:
+        made = Credentials.make(
+            Path(folder),
+            cluster="none",
+            server="https://localhost",
+            api_names=["localhost"],
+            kubelet_hosts=[],
+            now=now,
+        )
+        client = ssl.create_default_context(cafile=str(made.ca))
+        warm_up_handshakes(client, made.apiserver.cert, made.apiserver.key, "localhost")
+        with contextlib.suppress(UsageError):  # the first cluster reports a home that cannot be
+            share_basis(Basis.of(Path(folder), home(), now))
+
+
+def main() -> None:
+    """The process itself: its arguments are a socket and the pid to end with."""
+    os.setpgrp()  # Ctrl-C in the terminal is for its owner
+    requests = socket.socket(fileno=int(sys.argv[1]))
+    os.set_inheritable(requests.fileno(), False)
+    gc.disable()  # imports make no garbage
+    _import_all()
+    hide_objects()
+    use_large_pages()
+    gc.enable()
+    _Server(requests, int(sys.argv[2])).serve()
+
+
+if __name__ == "__main__":
+    main()

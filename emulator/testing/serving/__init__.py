@@ -1,0 +1,1 @@
+"""Runs a test's servers, clients and programs in the network of a pod."""

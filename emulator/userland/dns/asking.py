@@ -1,0 +1,77 @@
+"""Asks name servers on behalf of a program."""
+
+from __future__ import annotations
+
+import socket
+from typing import TYPE_CHECKING
+
+from dns.rcode import NOERROR, NXDOMAIN
+from dns.rdatatype import PTR
+
+from podwire.emulator.userland.dns.core.lookup import NO_CLIENT, LookupFailedError, Round, addresses
+from podwire.emulator.userland.dns.core.message import Request, encode_query, parse_reply
+from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
+from podwire.emulator.userland.dns.exchange import ask
+
+if TYPE_CHECKING:
+    import random
+
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.dns.core.lookup import Found
+    from podwire.emulator.userland.dns.core.message import Reply
+
+DNS_PORT = 53
+
+
+async def look_up(
+    network: StackNetwork, name: str, resolv_conf: str, libc: str, rng: random.Random
+) -> list[str]:
+    """The IPv4 addresses of a name; raises socket.gaierror."""
+    return (await find(network, name, resolv_conf, libc, rng)).addresses
+
+
+async def find(
+    network: StackNetwork, name: str, resolv_conf: str, libc: str, rng: random.Random
+) -> Found:
+    """The complete name and its addresses; raises socket.gaierror."""
+    asking = addresses(name, parse_resolv_conf(resolv_conf), libc, rng)
+    replies: list[Reply | None] | None = None
+    try:
+        while True:
+            step = next(asking) if replies is None else asking.send(replies)
+            replies = await _ask(network, step)
+    except StopIteration as done:
+        found: Found = done.value
+        return found
+    except LookupFailedError as error:
+        raise socket.gaierror(error.number, str(error)) from None
+
+
+async def _ask(network: StackNetwork, step: Round) -> list[Reply | None]:
+    try:
+        answers = await ask(
+            network,
+            (step.server, DNS_PORT),
+            [encode_query(question) for question in step.questions],
+            tcp=step.tcp,
+            timeout_s=step.timeout_s,
+        )
+    except OSError:
+        return [None] * len(step.questions)
+    return [
+        parse_reply(data, question) for data, question in zip(answers, step.questions, strict=True)
+    ]
+
+
+async def name_of(network: StackNetwork, address: str, resolv_conf: str, rng: random.Random) -> str:
+    """The name of an address, by its PTR record; raises socket.gaierror."""
+    config = parse_resolv_conf(resolv_conf)
+    name = ".".join(reversed(address.split("."))) + ".in-addr.arpa."
+    question = Request(name, name, int(PTR), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
+    for server in config.nameservers * config.attempts:
+        (reply,) = await _ask(network, Round(server, (question,), False, config.timeout_s))
+        if reply is not None and reply.answer:
+            return reply.answer[-1].data.to_text().rstrip(".")
+        if reply is not None and reply.rcode in (NOERROR, NXDOMAIN):
+            break
+    raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")

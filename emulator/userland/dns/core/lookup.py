@@ -1,0 +1,145 @@
+"""The resolver of a program: from a name and resolv.conf to addresses, as its libc does it.
+
+glibc and musl differ in the order of the search list, in what ends it, and in their error texts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import dns.exception
+import dns.name
+import dns.rcode
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.userland.dns.core.message import Client, Reply, Request
+from podwire.emulator.userland.dns.core.rdata import AAAA, CNAME, A
+
+if TYPE_CHECKING:
+    import random
+
+    from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf
+
+# getaddrinfo's errors, as Linux numbers them.
+EAI_NONAME, EAI_AGAIN, EAI_FAIL, EAI_NODATA = -2, -3, -4, -5
+_TEXTS: Final = {
+    "glibc": {
+        EAI_NONAME: "Name or service not known",
+        EAI_NODATA: "No address associated with hostname",
+        EAI_AGAIN: "Temporary failure in name resolution",
+        EAI_FAIL: "Non-recoverable failure in name resolution",
+    },
+    "musl": {
+        EAI_NONAME: "Name does not resolve",
+        EAI_NODATA: "Name has no usable address",
+        EAI_AGAIN: "Try again",
+        EAI_FAIL: "Non-recoverable error",
+    },
+}
+# Questions of one's own come from no client.
+NO_CLIENT: Final = Client("", 0, "udp")
+_FOUND_OUT: Final = (dns.rcode.NOERROR, dns.rcode.NXDOMAIN)
+
+
+class Round(NamedTuple):
+    """Questions sent together to one server; the driver sends back a reply or None for each."""
+
+    server: str
+    questions: tuple[Request, ...]
+    tcp: bool
+    timeout_s: float
+
+
+class Found(NamedTuple):
+    """The addresses of a name, and the complete name that has them."""
+
+    name: str
+    addresses: list[str]
+
+
+Asking = Generator[Round, list[Reply | None], Found]
+
+
+class LookupFailedError(PodwireError):
+    """getaddrinfo's error; the message has the words of the libc."""
+
+    def __init__(self, number: int, libc: str) -> None:
+        super().__init__(_TEXTS[libc].get(number, "Unknown error"))
+        self.number = number
+
+
+def addresses(name: str, config: ResolvConf, libc: str, rng: random.Random) -> Asking:
+    """Find the IPv4 addresses of a name; raises LookupFailedError."""
+    try:
+        dns.name.from_text(name)
+    except dns.exception.DNSException:
+        raise LookupFailedError(EAI_NONAME, libc) from None
+    if not config.nameservers:
+        raise LookupFailedError(EAI_AGAIN, libc)
+    error = EAI_NONAME
+    for candidate in candidates(name, config, libc):
+        found, number = yield from _ask(candidate, config, libc, rng)
+        if found:
+            return Found(candidate.rstrip("."), found)
+        if number == EAI_NONAME:
+            continue
+        if libc == "musl" or error == EAI_NONAME:
+            error = number
+        if libc == "musl":
+            break
+    raise LookupFailedError(error, libc)
+
+
+def candidates(name: str, config: ResolvConf, libc: str) -> list[str]:
+    """The complete names to try, in order."""
+    if name.endswith("."):
+        return [name]
+    plain = f"{name}."
+    searched = [f"{name}.{domain}." for domain in config.search if domain]
+    if name.count(".") >= config.ndots:
+        return [plain] if libc == "musl" else [plain, *searched]
+    return [*searched, plain]
+
+
+def _ask(
+    name: str, config: ResolvConf, libc: str, rng: random.Random
+) -> Generator[Round, list[Reply | None], tuple[list[str], int]]:
+    """Ask for A and AAAA of one complete name, server after server, attempt after attempt."""
+    try:
+        dns.name.from_text(name)
+    except dns.exception.DNSException:
+        return [], EAI_NONAME
+    questions = tuple(
+        Request(name.lower(), name, int(kind), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
+        for kind in (A, AAAA)
+    )
+    # musl divides its time between the attempts, glibc waits anew each time.
+    wait = config.timeout_s / config.attempts if libc == "musl" else config.timeout_s
+    for _ in range(config.attempts):
+        for server in config.nameservers:
+            replies = yield Round(server, questions, config.use_tcp, wait)
+            if any(reply is not None and reply.truncated for reply in replies):
+                replies = yield Round(server, questions, True, wait)
+            if any(reply is None or reply.rcode not in _FOUND_OUT for reply in replies):
+                continue
+            found = [reply for reply in replies if reply is not None]
+            if addresses := _addresses(found[0], name):
+                return addresses, 0
+            if any(reply.rcode == dns.rcode.NXDOMAIN for reply in found):
+                return [], EAI_NONAME
+            return [], EAI_NODATA
+    return [], EAI_AGAIN
+
+
+def _addresses(reply: Reply, name: str) -> list[str]:
+    """The A records of the name, or of what its aliases lead to."""
+    wanted = {name.lower()}
+    for record in reply.answer:
+        if record.type == CNAME and record.name.lower() in wanted:
+            wanted.add(record.data.to_text().lower())
+    return [
+        record.data.to_text()
+        for record in reply.answer
+        if record.type == A and record.name.lower() in wanted
+    ]

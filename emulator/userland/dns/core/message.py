@@ -1,0 +1,255 @@
+"""Requests and replies of a DNS server, between their bytes and the plugins."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple
+
+import dns.edns
+import dns.exception
+import dns.flags
+import dns.message
+import dns.name
+import dns.opcode
+import dns.rcode
+import dns.rdata
+import dns.rdataclass
+import dns.rdatatype
+import dns.rrset
+
+from podwire.emulator.base.errors import PodwireError
+
+# Without EDNS0 (RFC 1035), and the most that is sent by UDP with it: miekg/dns's limits.
+MIN_UDP_BYTES: Final = 512
+MAX_UDP_BYTES: Final = 4096
+MAX_TCP_BYTES: Final = 65535
+_HEADER_BYTES: Final = 12
+_RESPONSE_BIT: Final = 0x80
+
+
+class NoReplyError(PodwireError):
+    """What arrived is not answered: it is no request, or too short to be one."""
+
+
+class Record(NamedTuple):
+    """One resource record; ``name`` ends with a dot."""
+
+    name: str
+    ttl: int
+    data: dns.rdata.Rdata
+
+    @property
+    def type(self) -> int:
+        return int(self.data.rdtype)
+
+
+class Client(NamedTuple):
+    """Who asks, and over ``udp`` or ``tcp``."""
+
+    ip: str
+    port: int
+    protocol: str
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """One question.  ``name`` is lower case, ``asked`` as the client wrote it; both end with a dot.
+
+    ``now`` is the time of its arrival in Unix seconds.
+    """
+
+    name: str
+    asked: str
+    type: int
+    rdclass: int
+    client: Client
+    now: float
+    size: int = 0
+    id: int = 0
+    # The client's EDNS0: its buffer (0 without) and the DO bit.
+    buffer_size: int = 0
+    dnssec_ok: bool = False
+    recursion_desired: bool = True
+
+    def about(self, name: str, rdtype: int | None = None) -> Request:
+        """The same client's question about another name."""
+        rdtype = self.type if rdtype is None else rdtype
+        return replace(self, name=name.lower(), asked=name, type=rdtype)
+
+
+@dataclass(slots=True)
+class Reply:
+    """The sections of an answer; ``rcode`` as in RFC 1035."""
+
+    rcode: int = dns.rcode.NOERROR
+    answer: list[Record] = field(default_factory=list)
+    authority: list[Record] = field(default_factory=list)
+    additional: list[Record] = field(default_factory=list)
+    authoritative: bool = False
+    recursion_available: bool = False
+    truncated: bool = False
+    # Why there is no better answer; the plugin ``errors`` logs it.
+    error: str = ""
+    # The same question gets the same bytes until the cluster's names change.
+    lasting: bool = False
+
+
+class Exchange(NamedTuple):
+    """A question to another server; the driver sends back its Reply, or None if none came."""
+
+    server: str
+    port: int
+    request: Request
+    tcp: bool
+    timeout_s: float
+
+
+# A plugin's work on one request: it may ask other servers on the way.
+Handling = Generator[Exchange, Reply | None, Reply]
+
+
+def parse_query(data: bytes, client: Client, now: float) -> Request | bytes:
+    """Read a request; for one that no plugin can answer, the bytes of the error reply.
+
+    Raises NoReplyError for what gets no reply at all.
+    """
+    if len(data) < _HEADER_BYTES or data[2] & _RESPONSE_BIT:
+        raise NoReplyError("not a DNS request")
+    try:
+        message = dns.message.from_wire(data, ignore_trailing=True)
+    except dns.exception.DNSException:
+        return _error(data, dns.rcode.FORMERR)
+    if message.opcode() != dns.opcode.QUERY:
+        return _error(data, dns.rcode.NOTIMP)
+    if len(message.question) != 1:
+        return _error(data, dns.rcode.FORMERR)
+    question = message.question[0]
+    if message.edns > 0:
+        return _bad_version(message)
+    if question.rdclass != dns.rdataclass.IN:
+        return _error(data, dns.rcode.REFUSED)
+    asked = question.name.to_text()
+    return Request(
+        name=asked.lower(),
+        asked=asked,
+        type=int(question.rdtype),
+        rdclass=int(question.rdclass),
+        client=client,
+        now=now,
+        size=len(data),
+        id=message.id,
+        buffer_size=message.payload if message.edns == 0 else 0,
+        dnssec_ok=bool(message.ednsflags & dns.flags.DO),
+        recursion_desired=bool(message.flags & dns.flags.RD),
+    )
+
+
+def _error(data: bytes, rcode: int) -> bytes:
+    """A reply of a header alone: the question may be unreadable."""
+    flags = bytes([_RESPONSE_BIT | (data[2] & 0x79), rcode])
+    return data[:2] + flags + bytes(_HEADER_BYTES - 4)
+
+
+def _bad_version(message: dns.message.Message) -> bytes:
+    reply = dns.message.make_response(message)
+    reply.use_edns(0)
+    reply.set_rcode(dns.rcode.BADVERS)
+    return reply.to_wire()
+
+
+def encode_reply(request: Request, reply: Reply) -> bytes:
+    """The reply's bytes; what does not fit into the client's buffer is left out, with TC set."""
+    message = dns.message.Message(id=request.id)
+    message.flags = dns.flags.QR
+    if request.recursion_desired:
+        message.flags |= dns.flags.RD
+    if reply.authoritative:
+        message.flags |= dns.flags.AA
+    if reply.recursion_available:
+        message.flags |= dns.flags.RA
+    if reply.truncated:
+        message.flags |= dns.flags.TC
+    asked = dns.name.from_text(request.asked)
+    question = dns.rrset.RRset(
+        asked,
+        dns.rdataclass.RdataClass.make(request.rdclass),
+        dns.rdatatype.RdataType(request.type),
+    )
+    message.question.append(question)
+    for section, records in (
+        (message.answer, reply.answer),
+        (message.authority, reply.authority),
+        (message.additional, reply.additional),
+    ):
+        section.extend(_rrsets(records))
+    limit = MAX_TCP_BYTES
+    if request.client.protocol == "udp":
+        limit = min(max(request.buffer_size, MIN_UDP_BYTES), MAX_UDP_BYTES)
+    if request.buffer_size:
+        message.use_edns(
+            0, dns.flags.DO if request.dnssec_ok else 0, payload=min(request.buffer_size, limit)
+        )
+    message.set_rcode(dns.rcode.Rcode(reply.rcode))
+    return message.to_wire(max_size=limit, prefer_truncation=True, want_shuffle=False)
+
+
+def _rrsets(records: list[Record]) -> list[dns.rrset.RRset]:
+    found: dict[tuple[str, int], dns.rrset.RRset] = {}
+    for record in records:
+        key = (record.name.lower(), record.type)
+        rrset = found.get(key)
+        if rrset is None:
+            rrset = found[key] = dns.rrset.RRset(
+                dns.name.from_text(record.name), record.data.rdclass, record.data.rdtype
+            )
+            rrset.ttl = record.ttl
+        rrset.add(record.data)
+    return list(found.values())
+
+
+def encode_query(request: Request) -> bytes:
+    """The question as sent to another server."""
+    message = dns.message.make_query(
+        dns.name.from_text(request.asked), dns.rdatatype.RdataType(request.type), id=request.id
+    )
+    if request.buffer_size:
+        message.use_edns(0, dns.flags.DO if request.dnssec_ok else 0, payload=request.buffer_size)
+    if not request.recursion_desired:
+        message.flags &= ~dns.flags.RD
+    return message.to_wire()
+
+
+def parse_reply(data: bytes, request: Request) -> Reply | None:
+    """Read another server's answer to ``request``; None if it is none, or malformed."""
+    try:
+        message = dns.message.from_wire(data, ignore_trailing=True, raise_on_truncation=False)
+    except dns.exception.DNSException:
+        return None
+    if message.id != request.id or not message.flags & dns.flags.QR:
+        return None
+    if message.question and message.question[0].name.to_text().lower() != request.name:
+        return None
+    return Reply(
+        rcode=int(message.rcode()),
+        answer=_records(message.answer),
+        authority=_records(message.authority),
+        additional=_records(message.additional),
+        authoritative=bool(message.flags & dns.flags.AA),
+        recursion_available=bool(message.flags & dns.flags.RA),
+        truncated=bool(message.flags & dns.flags.TC),
+    )
+
+
+def _records(section: list[dns.rrset.RRset]) -> list[Record]:
+    return [Record(rrset.name.to_text(), rrset.ttl, data) for rrset in section for data in rrset]
+
+
+def under(name: str, zone: str) -> bool:
+    """Whether ``name`` is ``zone`` or below it; both end with a dot."""
+    return zone == "." or name == zone or name.endswith("." + zone)
+
+
+def fqdn(name: str) -> str:
+    """A name in lower case with its last dot."""
+    return name.lower() if name.endswith(".") else name.lower() + "."

@@ -1,0 +1,189 @@
+"""The server of a Corefile: its ports, the zones there, and the plugins of each zone."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from importlib import import_module
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import dns.rcode
+
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.userland.dns.core.cluster import ClusterNames
+from podwire.emulator.userland.dns.core.corefile import CorefileError
+from podwire.emulator.userland.dns.core.message import Reply
+from podwire.emulator.userland.dns.core.plugin import Setup, chain, matching_zone
+from podwire.emulator.userland.dns.core.plugins.loop import Loop
+from podwire.emulator.userland.dns.core.plugins.rewrite import Rewrite
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable, Mapping, Sequence
+
+    from podwire.emulator.userland.dns.core.corefile import Directive, ServerBlock
+    from podwire.emulator.userland.dns.core.message import Handling, Request
+    from podwire.emulator.userland.dns.core.plugin import Next, Plugin
+
+# Plugins that answer or change something, in the order in which CoreDNS asks them.
+PLUGINS: Final = {
+    "errors": "logging:Errors",
+    "log": "logging:Log",
+    "loadbalance": "loadbalance:LoadBalance",
+    "cache": "cache:Cache",
+    "rewrite": "rewrite:Rewrite",
+    "template": "template:Template",
+    "hosts": "hosts:Hosts",
+    "kubernetes": "kubernetes:Kubernetes",
+    "loop": "loop:Loop",
+    "forward": "forward:Forward",
+    "whoami": "whoami:WhoAmI",
+}
+# Beside these, the answers of ``kubernetes`` depend on nothing but its objects.
+_WITHOUT_INFLUENCE: Final = frozenset(
+    ("cache", "errors", "forward", "kubernetes", "loadbalance", "loop", "whoami")
+)
+# Servers of their own beside DNS, with the port and path they have by default.
+ENDPOINTS: Final = {"health": ":8080", "ready": ":8181", "prometheus": "localhost:9153"}
+RELOAD_S: Final = 30.0
+MIN_RELOAD_S: Final = 2.0
+# Nothing to do here: their effect is that of the emulator anyway, or nobody can see it.
+WITHOUT_EFFECT: Final = frozenset(
+    {"debug", "bufsize", "cancel", "minimal", "metadata", "multisocket", "timeouts"}
+)
+# Plugins of CoreDNS that the emulator does not have.
+NOT_EMULATED: Final = (
+    "acl any auto autopath azure bind chaos clouddns dns64 dnssec dnstap erratic etcd file geoip "
+    "grpc header k8s_external local nsid on pprof root route53 secondary sign tls trace transfer "
+    "tsig view"
+)
+
+
+@dataclass(slots=True)
+class Zone:
+    """The plugins of one server block."""
+
+    names: tuple[str, ...]
+    answer: Next
+    plugins: list[Plugin]
+
+
+@dataclass(slots=True)
+class Port:
+    """One port and its zones."""
+
+    number: int
+    zones: dict[str, Zone] = field(default_factory=dict)
+
+    def answer(self, request: Request) -> Handling:
+        """The handling of a request by the zone with the longest name."""
+        zone = matching_zone(request.name, tuple(self.zones))
+        if not zone:
+            return _refuse()
+        return self.zones[zone].answer(request)
+
+
+class Environment(NamedTuple):
+    """What the server is given: files, variables, randomness, its log and the cluster's names."""
+
+    env: Mapping[str, str]
+    read: Callable[[str], str]
+    log: Callable[[str], None]
+    now: Callable[[], float]
+    rng: random.Random
+    cluster: ClusterNames
+    is_synced: Callable[[], bool]
+
+
+@dataclass(slots=True)
+class DnsServer:
+    """All ports of a Corefile, and the addresses of its HTTP servers."""
+
+    ports: dict[int, Port] = field(default_factory=dict)
+    endpoints: dict[str, str] = field(default_factory=dict)
+    names: ClusterNames = field(default_factory=ClusterNames)
+    # How often to look for a changed Corefile; 0 without ``reload``.
+    reload_s: float = 0.0
+    uses_cluster: bool = False
+    uses_pods: bool = False
+
+    @property
+    def loops(self) -> list[tuple[int, Loop]]:
+        """The ``loop`` plugins, with the port of each."""
+        return [
+            (port.number, plugin)
+            for port in self.ports.values()
+            for zone in port.zones.values()
+            for plugin in zone.plugins
+            if isinstance(plugin, Loop)
+        ]
+
+
+def build_server(blocks: Sequence[ServerBlock], given: Environment) -> DnsServer:
+    """Make the plugins of all server blocks; raises CorefileError as CoreDNS would not start."""
+    server = DnsServer(names=given.cluster)
+    for block in blocks:
+        port = server.ports.setdefault(block.port, Port(block.port))
+        plugins = _plugins(server, port, block, given)
+        zone = Zone(block.zones, chain(plugins), plugins)
+        for name in block.zones:
+            if name in port.zones:
+                line = block.directives[0].line if block.directives else None
+                text = f"cannot serve dns://{name}:{block.port} - it is already defined"
+                raise line.error(text) if line else CorefileError(text)
+            port.zones[name] = zone
+    return server
+
+
+def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environment) -> list[Plugin]:
+    found: dict[str, list[Setup]] = {}
+    for directive in block.directives:
+        name = directive.name
+        if name in ENDPOINTS:
+            address = directive.args[0] if directive.args else ENDPOINTS[name]
+            server.endpoints[name] = address
+        elif name == "reload":
+            server.reload_s = _interval(directive)
+        elif name in PLUGINS:
+            found.setdefault(name, []).append(
+                Setup(directive, block.zones, lookup=port.answer, **given._asdict())
+            )
+        elif name not in WITHOUT_EFFECT:
+            raise _unknown(directive)
+    plugins: list[Plugin] = []
+    for name, place in PLUGINS.items():
+        setups = found.get(name, [])
+        if name == "rewrite" and setups:
+            plugins.append(Rewrite(setups))
+            continue
+        module, _, kind = place.partition(":")
+        for setup in setups:
+            made = getattr(import_module(f"{__package__}.plugins.{module}"), kind)(setup)
+            plugins.append(made)
+            if name == "kubernetes":
+                made.is_alone = found.keys() <= _WITHOUT_INFLUENCE
+                server.uses_cluster = True
+                server.uses_pods |= made.options.pods == "verified"
+    return plugins
+
+
+def _interval(directive: Directive) -> float:
+    """``reload 10s``."""
+    text = directive.args[0] if directive.args else f"{RELOAD_S:.0f}s"
+    interval = parse_duration_s(text)
+    if interval is None:
+        raise directive.error(f'time: invalid duration "{text}"')
+    if interval < MIN_RELOAD_S:
+        raise directive.error(f"interval value must be greater or equal to {MIN_RELOAD_S:.0f}s")
+    return interval
+
+
+def _unknown(directive: Directive) -> Exception:
+    if directive.name in NOT_EMULATED.split():
+        text = f"plugin {directive.name!r} is not emulated; available: {', '.join(sorted(PLUGINS))}"
+        return directive.line.error(text)
+    return directive.line.error(f"Unknown directive '{directive.name}'")
+
+
+def _refuse() -> Handling:
+    yield from ()
+    return Reply(rcode=dns.rcode.REFUSED)

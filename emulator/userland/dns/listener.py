@@ -1,0 +1,239 @@
+"""The sockets of a DNS server: UDP and TCP on each port of its Corefile."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from typing import TYPE_CHECKING, Final
+
+import dns.rcode
+
+from podwire.emulator.userland.dns.core.codec import Codec, Lasting
+from podwire.emulator.userland.dns.core.message import (
+    Client,
+    NoReplyError,
+    Reply,
+    encode_query,
+    encode_reply,
+    parse_reply,
+)
+from podwire.emulator.userland.dns.exchange import ask
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.dns.core.message import Exchange, Handling, Request
+    from podwire.emulator.userland.dns.core.server import DnsServer, Port
+
+# Requests that wait for other servers; more are dropped, and clients ask again.
+MAX_WAITING: Final = 1000
+# Idle TCP connections are closed after this time, as miekg/dns does.
+IDLE_S: Final = 8.0
+
+
+class DnsListener:
+    """Serves all ports until closed."""
+
+    def __init__(
+        self,
+        server: DnsServer,
+        network: StackNetwork,
+        clock: Clock,
+        log: Callable[[str], None],
+    ) -> None:
+        self._server = server
+        self._network = network
+        self._clock = clock
+        self._log = log
+        self._codec = Codec()
+        self._waiting: set[asyncio.Task[None]] = set()
+        self._sockets: dict[int, list[asyncio.BaseTransport | asyncio.AbstractServer]] = {}
+        # (protocol, type) of requests, and the rcode of replies.
+        self.requests: Counter[tuple[str, int]] = Counter()
+        self.replies: Counter[int] = Counter()
+
+    async def start(self) -> None:
+        """Bind every port; raises OSError if one is in use."""
+        for port in self._server.ports.values():
+            await self._bind(port)
+
+    async def _bind(self, port: Port) -> None:
+        sockets = self._sockets[port.number] = []
+        udp, _ = await self._network.create_datagram_endpoint(
+            lambda: _Datagrams(self, port), local_addr=("0.0.0.0", port.number)
+        )
+        sockets.append(udp)
+        sockets.append(
+            await self._network.start_server(
+                lambda reader, writer: self._serve(port, reader, writer), "0.0.0.0", port.number
+            )
+        )
+
+    def _unbind(self, numbers: Iterable[int]) -> None:
+        for number in numbers:
+            for each in self._sockets.pop(number):
+                each.close()
+
+    async def replace(self, server: DnsServer) -> None:
+        """Answer as another server from now on; if a new port raises OSError, nothing changes."""
+        ports = self._server.ports
+        try:
+            for number, port in server.ports.items():
+                if number not in ports:
+                    await self._bind(port)
+        except OSError:
+            self._unbind(self._sockets.keys() - ports.keys())
+            raise
+        self._unbind(ports.keys() - server.ports.keys())
+        self._server.ports = {
+            number: ports.get(number, port) for number, port in server.ports.items()
+        }
+        for number, port in self._server.ports.items():
+            port.zones = server.ports[number].zones
+        self._codec.forget()
+
+    def close(self) -> None:
+        """Close the sockets; requests that wait for other servers get no answer."""
+        self._unbind([*self._sockets])
+        for task in self._waiting:
+            task.cancel()
+
+    def receive(
+        self, port: Port, data: bytes, client: Client, udp: asyncio.DatagramTransport
+    ) -> None:
+        """Answer a datagram: at once, unless another server must be asked."""
+        revision = self._server.names.revision
+        if known := self._codec.known(port.number, data, revision):
+            self._count(client, known.type, known.rcode)
+            udp.sendto(data[:2] + known.answer[2:], (client.ip, client.port))
+            return
+        try:
+            request = self._codec.parse(data, client, self._clock.time())
+        except NoReplyError:
+            return
+        if isinstance(request, bytes):
+            udp.sendto(request, (client.ip, client.port))
+            return
+        handling = port.answer(request)
+        try:
+            exchange = next(handling)
+        except StopIteration as done:
+            reply: Reply = done.value
+            answer = self._encode(request, reply)
+            if reply.lasting:
+                lasting = Lasting(revision, answer, request.type, reply.rcode)
+                self._codec.keep(port.number, data, lasting)
+            udp.sendto(answer, (client.ip, client.port))
+            return
+        except Exception as error:  # One question must not end the server.
+            udp.sendto(self._failed(request, error), (client.ip, client.port))
+            return
+        if len(self._waiting) >= MAX_WAITING:
+            handling.close()
+            return
+
+        async def later() -> None:
+            answer = await self._reply(request, handling, exchange)
+            if not udp.is_closing():
+                udp.sendto(answer, (client.ip, client.port))
+
+        task = asyncio.get_running_loop().create_task(later(), name="dns.request")
+        self._waiting.add(task)
+        task.add_done_callback(self._waiting.discard)
+
+    def _count(self, client: Client, rdtype: int, rcode: int) -> None:
+        self.requests[client.protocol, rdtype] += 1
+        self.replies[rcode] += 1
+
+    def _encode(self, request: Request, reply: Reply) -> bytes:
+        """The reply's bytes, or SERVFAIL for records that a plugin made wrong."""
+        self._count(request.client, request.type, reply.rcode)
+        try:
+            return self._codec.encode(request, reply)
+        except Exception as error:  # One question must not end the server.
+            return self._failed(request, error)
+
+    def _failed(self, request: Request, error: Exception) -> bytes:
+        self._log(f"[ERROR] {request.name}: {type(error).__name__}: {error}")
+        return encode_reply(request, Reply(rcode=dns.rcode.SERVFAIL))
+
+    async def _finish(self, handling: Handling, exchange: Exchange) -> Reply:
+        """Ask the servers that the plugins want asked."""
+        while True:
+            reply = await self._ask(exchange)
+            try:
+                exchange = handling.send(reply)
+            except StopIteration as done:
+                found: Reply = done.value
+                return found
+
+    async def _ask(self, exchange: Exchange) -> Reply | None:
+        server = (exchange.server, exchange.port)
+        try:
+            (data,) = await ask(
+                self._network,
+                server,
+                [encode_query(exchange.request)],
+                tcp=exchange.tcp,
+                timeout_s=exchange.timeout_s,
+            )
+        except OSError:
+            return None
+        return parse_reply(data, exchange.request)
+
+    async def _reply(self, request: Request, handling: Handling, exchange: Exchange) -> bytes:
+        try:
+            return self._encode(request, await self._finish(handling, exchange))
+        except Exception as error:  # One question must not end the server.
+            return self._failed(request, error)
+
+    async def answer(self, port: Port, request: Request) -> bytes:
+        """Answer a request that can wait: by TCP, or from inside the program."""
+        handling = port.answer(request)
+        try:
+            exchange = next(handling)
+        except StopIteration as done:
+            return self._encode(request, done.value)
+        except Exception as error:  # One question must not end the server.
+            return self._failed(request, error)
+        return await self._reply(request, handling, exchange)
+
+    async def _serve(
+        self, port: Port, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """One TCP connection: messages with their length before them."""
+        peer = writer.get_extra_info("peername")
+        client = Client(peer[0], peer[1], "tcp")
+        with contextlib.suppress(OSError, asyncio.IncompleteReadError):
+            while True:
+                async with asyncio.timeout(IDLE_S):
+                    length = int.from_bytes(await reader.readexactly(2))
+                    data = await reader.readexactly(length)
+                try:
+                    request = self._codec.parse(data, client, self._clock.time())
+                except NoReplyError:
+                    break
+                if isinstance(request, bytes):
+                    answer = request
+                else:
+                    answer = await self.answer(port, request)
+                writer.write(len(answer).to_bytes(2) + answer)
+                await writer.drain()
+        writer.close()
+
+
+class _Datagrams(asyncio.DatagramProtocol):
+    def __init__(self, listener: DnsListener, port: Port) -> None:
+        self._listener = listener
+        self._port = port
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        assert isinstance(transport, asyncio.DatagramTransport)
+        self._transport = transport
+
+    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+        client = Client(addr[0], addr[1], "udp")
+        self._listener.receive(self._port, data, client, self._transport)

@@ -1,0 +1,55 @@
+"""getaddrinfo of a pod's programs: /etc/hosts, then the name servers of /etc/resolv.conf."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable
+
+    from podwire.emulator.net.aio.stack import StackNetwork
+
+
+class Resolver:
+    """Resolves names as the libc (``glibc`` or ``musl``) of a container's image would.
+
+    ``read`` returns a file of the container, or raises OSError.
+    """
+
+    def __init__(
+        self,
+        network: StackNetwork,
+        read: Callable[[str], bytes],
+        libc: str,
+        rng: random.Random,
+    ) -> None:
+        self._network = network
+        self._read = read
+        self._libc = libc
+        self._rng = rng
+
+    async def __call__(self, name: str) -> list[str]:
+        """The IPv4 addresses of a name; raises socket.gaierror."""
+        if found := self._from_hosts(name):
+            return found
+        # Many nodes never ask, and it takes 3 MB.
+        from podwire.emulator.userland.dns.asking import look_up
+
+        config = self._text("/etc/resolv.conf")
+        return await look_up(self._network, name, config, self._libc, self._rng)
+
+    def _text(self, path: str) -> str:
+        try:
+            return self._read(path).decode("utf-8", "replace")
+        except OSError:
+            return ""
+
+    def _from_hosts(self, name: str) -> list[str]:
+        wanted = name.lower().rstrip(".")
+        found = []
+        for line in self._text("/etc/hosts").splitlines():
+            address, *names = line.partition("#")[0].split() or [""]
+            if "." in address and wanted in (each.lower() for each in names):
+                found.append(address)
+        return found

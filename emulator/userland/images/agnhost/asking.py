@@ -1,0 +1,127 @@
+"""Go's HTTP client, as far as the programs of agnhost use it."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import aiohttp
+from yarl import URL
+
+from podwire.emulator.net.aio.stack_http import StackConnector
+from podwire.emulator.userland.images.agnhost.core.go_text import lookup_failed
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+# The timeout of agnhost's HTTP client.
+TIMEOUT_S: Final = 5.0
+# Redirects that Go's client follows.
+MAX_REDIRECTS: Final = 10
+# Of one answer; nothing that Kubernetes' tests ask for is larger.
+MAX_ANSWER_BYTES: Final = 4 * 1024 * 1024
+_HEADERS: Final = {"User-Agent": "Go-http-client/1.1"}
+
+
+class AskError(Exception):
+    """No answer came; the message is that of Go's client."""
+
+
+class Answer(NamedTuple):
+    """Status and body of an answer."""
+
+    status: int
+    body: bytes
+
+    @property
+    def text(self) -> str:
+        """The body as text."""
+        return self.body.decode("utf-8", "replace")
+
+
+async def address_of_name(ctx: ContainerContext, name: str) -> str:
+    """The address of a name, none for an empty one; raises AskError as Go's resolver does."""
+    if not name:
+        return ""
+    try:
+        return (await ctx.network.getaddrinfo(name))[0]
+    except socket.gaierror as error:
+        raise AskError(_lookup_failed(ctx, name, error)) from None
+
+
+async def ask(
+    ctx: ContainerContext,
+    url: str,
+    *,
+    body: bytes | None = None,
+    content_type: str = "application/json",
+    timeout_s: float | None = TIMEOUT_S,
+) -> Answer:
+    """GET a URL, or POST a body to it; raises AskError."""
+    verb = "Get" if body is None else "Post"
+    headers = _HEADERS if body is None else {**_HEADERS, "Content-Type": content_type}
+    connector = StackConnector(ctx.network, force_close=True)
+    try:
+        async with (
+            aiohttp.ClientSession(
+                connector=connector,
+                headers=headers,
+                timeout=aiohttp.ClientTimeout(total=timeout_s),
+                cookie_jar=aiohttp.DummyCookieJar(),
+            ) as session,
+            session.request(
+                "GET" if body is None else "POST", URL(url), data=body, max_redirects=MAX_REDIRECTS
+            ) as answer,
+        ):
+            data = bytearray()
+            async for part in answer.content.iter_chunked(65536):
+                data += part
+                if len(data) > MAX_ANSWER_BYTES:
+                    raise AskError(f'{verb} "{url}": more than {MAX_ANSWER_BYTES} bytes')
+            return Answer(answer.status, bytes(data))
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        raise AskError(f'{verb} "{url}": {_reason(ctx, error)}') from None
+
+
+def _reason(ctx: ContainerContext, error: Exception) -> str:
+    """Go's words for why a request failed."""
+    match error:
+        case aiohttp.ClientConnectorDNSError():
+            name = str(error.host)
+            failure = error.os_error
+            return f"dial tcp: {_lookup_failed(ctx, name, failure)}"
+        case aiohttp.ClientConnectorError():
+            return f"dial tcp {error.host}:{error.port}: {connect_reason(error.os_error)}"
+        case TimeoutError():
+            return "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
+        case aiohttp.ServerDisconnectedError():
+            return "EOF"
+        case aiohttp.TooManyRedirects():
+            return f"stopped after {MAX_REDIRECTS} redirects"
+        case aiohttp.InvalidURL():
+            return "invalid URL"
+        case OSError():
+            return os_reason(error)
+    return str(error) or type(error).__name__
+
+
+def connect_reason(error: OSError) -> str:
+    """Go's words for a failed connect(2)."""
+    return f"connect: {os_reason(error)}"
+
+
+def os_reason(error: OSError) -> str:
+    """Go's words for an errno, which are Linux's in lower case."""
+    if error.errno is not None and error.errno in errno.errorcode:
+        return os.strerror(error.errno).lower()
+    return (error.strerror or str(error)).lower()
+
+
+def _lookup_failed(ctx: ContainerContext, name: str, error: OSError) -> str:
+    try:
+        config = ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace")
+    except OSError:
+        config = ""
+    return lookup_failed(name, config, unknown=error.errno != socket.EAI_AGAIN)

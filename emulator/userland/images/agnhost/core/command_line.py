@@ -1,0 +1,154 @@
+"""The command line of a program that is written with cobra and pflag: flags, errors, help."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    Value = bool | int | float | str
+
+_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
+_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
+
+
+class CommandLineError(Exception):
+    """The words do not fit the flags; the message is pflag's or cobra's."""
+
+
+class Flag(NamedTuple):
+    """A flag and its default, whose type is the flag's; a float is a duration in seconds."""
+
+    name: str
+    default: Value
+    text: str
+    short: str = ""
+
+    @property
+    def type_name(self) -> str:
+        """The type as pflag names it in the help."""
+        return {bool: "", int: "int", float: "duration", str: "string"}[type(self.default)]
+
+    def parse(self, text: str) -> Value:
+        """The value of a text; raises CommandLineError."""
+        problem = ""
+        match self.default:
+            case bool():
+                if text in _TRUE or text in _FALSE:
+                    return text in _TRUE
+                problem = f"strconv.ParseBool: parsing {quote(text)}: invalid syntax"
+            case int():
+                number = go_int(text)
+                if number is not None:
+                    return number
+                problem = f"strconv.ParseInt: parsing {quote(text)}: invalid syntax"
+            case float():
+                seconds = parse_duration_s(text)
+                if seconds is not None:
+                    return seconds
+                problem = f"time: invalid duration {quote(text)}"
+            case _:
+                return text
+        shown = f"-{self.short}, --{self.name}" if self.short else f"--{self.name}"
+        raise CommandLineError(f"invalid argument {quote(text)} for {quote(shown)} flag: {problem}")
+
+
+# What all programs of Kubernetes take for their log.
+LOG_FLAGS: Final = (
+    Flag("log-flush-frequency", 5.0, "Maximum number of seconds between log flushes"),
+    Flag("logtostderr", True, "log to standard error instead of files"),
+    Flag("alsologtostderr", False, "log to standard error as well as files"),
+    Flag("v", "0", "number for the log level verbosity", "v"),
+    Flag("vmodule", "", "comma-separated list of pattern=N settings"),
+)
+
+
+class Options:
+    """The values of all flags, and the words that are none."""
+
+    def __init__(self, values: Mapping[str, Value], operands: tuple[str, ...]) -> None:
+        self._values = values
+        self.operands = operands
+
+    def text(self, name: str) -> str:
+        """The value of a flag for text."""
+        return str(self._values[name])
+
+    def number(self, name: str) -> int:
+        """The value of a flag for whole numbers."""
+        return int(self._values[name])
+
+    def seconds(self, name: str) -> float:
+        """The value of a flag for a duration."""
+        return float(self._values[name])
+
+    def is_set(self, name: str) -> bool:
+        """The value of a flag that is true or false."""
+        return bool(self._values[name])
+
+
+def go_int(text: str) -> int | None:
+    """What ``strconv.Atoi`` makes of a text; None for an error."""
+    digits = text[1:] if text[:1] in ("+", "-") else text
+    if not (digits.isascii() and digits.isdigit()) or len(digits) > 18:
+        return None
+    return int(text)
+
+
+def parse(words: Sequence[str], flags: Iterable[Flag]) -> Options:
+    """Read ``--name value``, ``--name=value``, ``-n value`` and operands; raises CommandLineError.
+
+    ``--`` ends the flags.
+    """
+    known = (*flags, *LOG_FLAGS)
+    by_name = {flag.name: flag for flag in known}
+    by_letter = {flag.short: flag for flag in known if flag.short}
+    values: dict[str, Value] = {flag.name: flag.default for flag in known}
+    operands: list[str] = []
+    left = list(words)
+    while left:
+        word = left.pop(0)
+        if word == "--":
+            operands += left
+            break
+        if not word.startswith("-") or word == "-":
+            operands.append(word)
+            continue
+        if word.startswith("--"):
+            name, equals, text = word[2:].partition("=")
+            flag = by_name.get(name) or by_name.get(name.replace("_", "-"))
+            if flag is None:
+                raise CommandLineError(f"unknown flag: --{name}")
+        else:
+            flag = by_letter.get(word[1])
+            if flag is None:
+                raise CommandLineError(f"unknown shorthand flag: {word[1]!r} in {word}")
+            text = word[2:].removeprefix("=")
+            equals = text
+        if not equals:
+            if isinstance(flag.default, bool):
+                text = "true"
+            elif left:
+                text = left.pop(0)
+            else:
+                raise CommandLineError(f"flag needs an argument: {word}")
+        values[flag.name] = flag.parse(text)
+    return Options(values, tuple(operands))
+
+
+def flags_help(name: str, flags: Iterable[Flag]) -> str:
+    """The help's table of a subcommand's flags, in the order of their names."""
+    rows = [("  -h, --help", f"help for {name}")]
+    for flag in flags:
+        short = f"  -{flag.short}, " if flag.short else "      "
+        default = flag.default
+        shown = f" (default {quote(default) if isinstance(default, str) else default})"
+        left = f"{short}--{flag.name} {flag.type_name}".rstrip()
+        rows.append((left, flag.text + (shown if default else "")))
+    rows.sort(key=lambda row: row[0].partition("--")[2])
+    width = max(len(left) for left, _ in rows) + 3
+    return "".join(f"{left:{width}}{text}\n" for left, text in rows)

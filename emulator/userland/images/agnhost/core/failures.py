@@ -1,0 +1,55 @@
+"""The parameters of liveness' answers that fail."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.userland.images.agnhost.core.command_line import go_int
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+HEALTHY_S: Final = 10.0
+# KiB of one answer's body: upstream's tests ask for a few.
+MAX_SIZE_KIB: Final = 64 * 1024
+
+
+class FailureParameters(NamedTuple):
+    """Status, seconds to sleep, KiB of the body, seconds before each of them."""
+
+    code: int = 500
+    time: int = 0
+    size: int = 0
+    interval: int = 0
+
+    @classmethod
+    def parse(cls, query: Mapping[str, str]) -> FailureParameters:
+        """Read the parameters; raises ValueError."""
+        found = {}
+        for name in cls._fields:
+            if not (text := query.get(name, "")):
+                continue
+            value = go_int(text)
+            if value is None:
+                reason = f"strconv.Atoi: parsing {quote(text)}: invalid syntax"
+                raise ValueError(f"parameter '{name}' is invalid: {reason}")
+            found[name] = max(value, 0)
+        asked = cls(**found)
+        if not 100 <= asked.code <= 999:
+            raise ValueError(f"parameter 'code' is invalid: {asked.code} is not an HTTP status")
+        if asked.size > MAX_SIZE_KIB:
+            raise ValueError(f"parameter 'size' is invalid: {asked.size} is above {MAX_SIZE_KIB}")
+        return asked
+
+
+def go_duration(seconds: float) -> str:
+    """A duration as Go prints it, to the microsecond: ``1h2m3.5s``, ``12ms``."""
+    if seconds < 1:
+        return f"{seconds * 1000:.3f}".rstrip("0").rstrip(".") + "ms" if seconds else "0s"
+    minutes, rest = divmod(seconds, 60)
+    hours, minutes = divmod(int(minutes), 60)
+    shown = f"{rest:.6f}".rstrip("0").rstrip(".") + "s"
+    if hours:
+        return f"{hours}h{minutes}m{shown}"
+    return f"{minutes}m{shown}" if minutes else shown

@@ -1,0 +1,77 @@
+"""UDP as agnhost's programs use it: a server that answers, and one question with its answer."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.images.agnhost.asking import AskError, os_reason
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+# How long netexec waits for a datagram, and how much of it it reads.
+TIMEOUT_S: Final = 5.0
+READ_BYTES: Final = 2048
+
+
+class AnswerDatagrams(asyncio.DatagramProtocol):
+    """Answers each datagram with what ``answer(data, client)`` returns, unless that is empty."""
+
+    def __init__(self, answer: Callable[[bytes, str], bytes]) -> None:
+        self._answer = answer
+        self._transport: asyncio.DatagramTransport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Keep the transport for the answers."""
+        assert isinstance(transport, asyncio.DatagramTransport)
+        self._transport = transport
+
+    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+        """Answer one datagram."""
+        answer = self._answer(data[:READ_BYTES], f"{addr[0]}:{addr[1]}")
+        if answer and self._transport is not None:
+            self._transport.sendto(answer, addr)
+
+
+class _OneAnswer(asyncio.DatagramProtocol):
+    def __init__(self) -> None:
+        self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+
+    def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
+        if not self.answer.done():
+            self.answer.set_result(data)
+
+    def error_received(self, exc: Exception) -> None:
+        if not self.answer.done():
+            self.answer.set_exception(exc)
+
+
+async def exchange(ctx: ContainerContext, address: str, port: int, data: bytes) -> str:
+    """Send a datagram and return what comes back; raises AskError with netexec's words."""
+    try:
+        answer = await one_answer(ctx, address, port, data, TIMEOUT_S)
+    except TimeoutError:
+        reason = f"read udp {address}:{port}: i/o timeout"
+        raise AskError(f"reading from udp connection failed. err:'{reason}'") from None
+    except OSError as error:
+        reason = f"read udp {address}:{port}: read: {os_reason(error)}"
+        raise AskError(f"reading from udp connection failed. err:'{reason}'") from None
+    return answer[:READ_BYTES].decode("utf-8", "replace")
+
+
+async def one_answer(
+    ctx: ContainerContext, address: str, port: int, data: bytes, timeout_s: float | None
+) -> bytes:
+    """Send a datagram and return what comes back; raises OSError, TimeoutError without errno."""
+    transport, protocol = await ctx.network.create_datagram_endpoint(
+        _OneAnswer, remote_addr=(address or "127.0.0.1", port)
+    )
+    try:
+        transport.sendto(data)
+        async with asyncio.timeout(timeout_s):
+            return await protocol.answer
+    finally:
+        transport.close()

@@ -1,0 +1,148 @@
+"""What the servers of agnhost share: the log, Go's HTTP answers, listening, ending."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+from urllib.parse import parse_qs, parse_qsl, urlsplit
+
+from podwire.emulator.userland.images.agnhost.core.go_text import log_line
+from podwire.emulator.userland.workloads.go_program import text_response
+from podwire.emulator.userland.workloads.httpd import (
+    Response,
+    body_of,
+    peer_of,
+    serve_until_stopped,
+)
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import AsyncIterator, Coroutine
+    from typing import Any
+
+    from aiohttp import web
+
+    from podwire.emulator.userland.workloads.context import ContainerContext
+    from podwire.emulator.userland.workloads.httpd import Handler
+
+# How a Go program ends as process 1 when it does not handle SIGTERM.
+EXIT_SIGTERM: Final = 2
+FORM: Final = "application/x-www-form-urlencoded"
+
+
+def log(ctx: ContainerContext, text: str) -> None:
+    """Write a line to the program's log."""
+    ctx.print_error(log_line(ctx.clock.time(), text))
+
+
+def fatal(ctx: ContainerContext, text: str) -> int:
+    """Log why the program ends, and return its exit code."""
+    log(ctx, text)
+    return 1
+
+
+def query_of(request: web.BaseRequest) -> dict[str, str]:
+    """The first value of each parameter in the URL."""
+    found = parse_qs(urlsplit(request.raw_path).query, keep_blank_values=True)
+    return {name: values[0] for name, values in found.items()}
+
+
+async def form_of(request: web.BaseRequest) -> dict[str, str]:
+    """The parameters of the URL, and those in the body, which go first."""
+    found = query_of(request)
+    if request.content_type == FORM:
+        body = await body_of(request)
+        sent = parse_qsl(body.decode("utf-8", "replace"), keep_blank_values=True)
+        found |= dict(reversed(sent))
+    return found
+
+
+def client_of(request: web.BaseRequest) -> str:
+    """The client's address and port."""
+    peer, port = peer_of(request)
+    return f"{peer}:{port}"
+
+
+def error_response(text: str, status: int) -> web.Response:
+    """The answer of Go's ``http.Error``."""
+    answer = text_response(f"{text}\n", status)
+    answer.headers["X-Content-Type-Options"] = "nosniff"
+    return answer
+
+
+def hang_up(request: web.BaseRequest) -> web.Response:
+    """Close the connection without an answer."""
+    if request.transport is not None:
+        request.transport.close()
+    return Response()
+
+
+def not_found() -> web.Response:
+    """The answer of Go's ``http.NotFound``."""
+    return error_response("404 page not found", 404)
+
+
+async def serve(
+    ctx: ContainerContext,
+    handler: Handler,
+    port: int,
+    *,
+    host: str = "0.0.0.0",
+    tls: ssl.SSLContext | None = None,
+) -> int:
+    """Serve HTTP until the container is stopped; 1, with a line in the log, if it cannot listen."""
+    try:
+        await serve_until_stopped(ctx, handler, port, host=host, tls=tls)
+    except OSError as error:
+        return fatal(ctx, listen_failed("tcp", port, error))
+    return 0
+
+
+def listen_failed(network: str, port: int, error: OSError) -> str:
+    """The error of Go's ``net.Listen``."""
+    reason = (error.strerror or str(error)).lower()
+    return f"listen {network} :{port}: bind: {reason.rpartition(': ')[2]}"
+
+
+@contextlib.asynccontextmanager
+async def beside(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
+    """Run something while the block runs; it is cancelled at the block's end."""
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(work, name="agnhost.beside")
+        try:
+            yield
+        finally:
+            task.cancel()
+
+
+@contextlib.asynccontextmanager
+async def stopping_later(
+    ctx: ContainerContext, delay_s: float, said: str
+) -> AsyncIterator[ContainerContext]:
+    """The same container, whose ``stop`` is set ``delay_s`` after the real one."""
+    inner = replace(ctx, stop=asyncio.Event())
+
+    async def wait() -> None:
+        await ctx.stop.wait()
+        if delay_s > 0:
+            log(ctx, said)
+            await asyncio.sleep(delay_s)
+        inner.stop.set()
+
+    async with beside(wait()):
+        yield inner
+
+
+async def until_stopped(ctx: ContainerContext, work: Coroutine[Any, Any, int]) -> int:
+    """Run something that SIGTERM cuts short; 0 if it did, else the result."""
+    running = asyncio.create_task(work, name="agnhost.subcommand")
+    stopped = asyncio.create_task(ctx.stop.wait(), name="agnhost.sigterm")
+    try:
+        await asyncio.wait((running, stopped), return_when=asyncio.FIRST_COMPLETED)
+        return running.result() if running.done() else 0
+    finally:
+        running.cancel()
+        stopped.cancel()
+        await asyncio.gather(running, stopped, return_exceptions=True)

@@ -1,0 +1,52 @@
+"""busybox."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.workloads.image import (
+    ETC_FILES,
+    KUBERNETES_REGISTRIES,
+    Image,
+    version_of,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+# From 1.29 on, nslookup is another program.
+_LAST_OLD: Final = (1, 28)
+
+
+async def _httpd(ctx: ContainerContext) -> int:
+    from podwire.emulator.userland.workloads.busybox_httpd import httpd
+
+    return await httpd(ctx)
+
+
+def _at_tag(image: Image, tag: str) -> Image:
+    parts = version_of(tag).split(".")
+    if len(parts) < 2 or tuple(map(int, parts[:2])) > _LAST_OLD:
+        return image
+    from podwire.emulator.userland.shell.commands.dns import old_nslookup
+
+    return replace(image, commands={"nslookup": old_nslookup.NSLOOKUP})
+
+
+IMAGE: Final = Image(
+    names=(
+        "busybox",
+        "radial/busyboxplus",
+        *(f"{registry}/busybox" for registry in KUBERNETES_REGISTRIES),
+        "registry.k8s.io/e2e-test-images/busybox",
+        "k8s.gcr.io/e2e-test-images/busybox",
+    ),
+    size_bytes=2_156_519,
+    cmd=("sh",),
+    style="busybox",
+    programs={"httpd": _httpd},
+    files=ETC_FILES,
+    at_tag=_at_tag,
+    summary="a shell with BusyBox commands",
+)

@@ -1,0 +1,43 @@
+"""The Ingress controller of the Kubernetes project, which configures an nginx."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.workloads.image import (
+    ETC_FILES,
+    KUBERNETES_REGISTRIES,
+    Image,
+    version_of,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+LATEST: Final = "1.13.0"
+
+
+def _at_tag(image: Image, tag: str) -> Image:
+    version = version_of(tag) or LATEST
+
+    async def controller(ctx: ContainerContext) -> int:
+        """Flags: ``--controller-class``, ``--ingress-class``, ``--publish-service``,
+        ``--publish-status-address``, ``--watch-ingress-without-class``."""
+        from podwire.emulator.userland.ingress.program import run_controller
+
+        return await run_controller(ctx, version)
+
+    return replace(image, programs={"nginx-ingress-controller": controller})
+
+
+IMAGE: Final = Image(
+    names=tuple(f"{each}/ingress-nginx/controller" for each in KUBERNETES_REGISTRIES),
+    size_bytes=104_000_000,
+    entrypoint=("/nginx-ingress-controller",),
+    exposed_ports=("80/tcp", "443/tcp"),
+    files={**ETC_FILES, "/etc/nginx/mime.types": DEFAULT_FILES["/etc/nginx/mime.types"]},
+    at_tag=_at_tag,
+    summary="an Ingress controller: hosts, paths, TLS, rewrites",
+)

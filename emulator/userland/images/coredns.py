@@ -1,0 +1,333 @@
+"""CoreDNS: the cluster's DNS server, from a Corefile and the API server's objects."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NAMESPACES, PODS, SERVICES
+from podwire.emulator.userland.dns.core.cluster import ClusterNames
+from podwire.emulator.userland.dns.core.corefile import CorefileError, parse_corefile
+from podwire.emulator.userland.dns.core.message import Client, Request
+from podwire.emulator.userland.dns.core.metrics import metrics_text
+from podwire.emulator.userland.dns.core.plugins.loop import HINFO
+from podwire.emulator.userland.dns.core.server import Environment, build_server
+from podwire.emulator.userland.dns.listener import DnsListener
+from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
+from podwire.emulator.userland.workloads.go_program import flag_value
+from podwire.emulator.userland.workloads.httpd import Response, serve_until_stopped
+from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image, version_of
+from podwire.emulator.userland.workloads.in_cluster import in_cluster_client
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+
+    from aiohttp import web
+
+    from podwire.emulator.kube.client.informer import Handler, Informer
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.userland.dns.core.corefile import ServerBlock
+    from podwire.emulator.userland.dns.core.server import DnsServer
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+    Object = dict[str, Any]
+    Changed = Callable[[Object | None, Object | None], None]
+
+LATEST: Final = "1.11.3"
+# DNS is served after this time, whether or not the API server has answered.
+STARTUP_TIMEOUT_S: Final = 5.0
+# How long it waits for the API server to accept a connection, and before it tries again.
+REACH_TIMEOUT_S: Final = 5.0
+REACH_AGAIN_S: Final = 0.2
+DEFAULT_COREFILE: Final = ".:53 {\n    whoami\n    log\n}\n"
+
+
+class CoreDns:
+    """One run of the program."""
+
+    def __init__(self, ctx: ContainerContext, version: str) -> None:
+        self._ctx = ctx
+        self._version = version
+        self._names = ClusterNames()
+        self._followed: dict[Resource, tuple[Informer, Handler]] = {}
+        self._wanted: dict[Resource, Changed] = {}
+        self._can_reach = asyncio.Event()
+        self._digest = ""
+        self._file = flag_value(ctx.argv, "conf", "Corefile")
+        self._tasks: list[asyncio.Task[None]] = []
+        self._watches = ctx.watches
+
+    def _synced(self) -> bool:
+        if self._wanted and not self._can_reach.is_set():
+            return False
+        return all(informer.synced.is_set() for informer, _ in self._followed.values())
+
+    def _read(self, path: str) -> str:
+        return self._ctx.files.read(path).decode("utf-8", "replace")
+
+    def _corefile(self) -> str:
+        """The text of the Corefile; raises CorefileError."""
+        name = self._file
+        try:
+            return self._read(name if name.startswith("/") else f"/{name}")
+        except OSError:
+            if name != "Corefile":
+                raise CorefileError(f"open {name}: no such file or directory") from None
+            return DEFAULT_COREFILE
+
+    def _parse(self) -> list[ServerBlock]:
+        """Read the Corefile with its imports; raises CorefileError."""
+        ctx = self._ctx
+        return parse_corefile(
+            self._corefile(),
+            self._file,
+            env=ctx.env,
+            read=self._read,
+            listdir=ctx.files.listdir,
+            log=ctx.print,
+        )
+
+    def _build(self, blocks: list[ServerBlock]) -> DnsServer:
+        """Make the server of a Corefile; raises CorefileError."""
+        server = build_server(
+            blocks,
+            Environment(
+                env=self._ctx.env,
+                read=self._read,
+                log=self._ctx.print,
+                now=self._ctx.clock.time,
+                rng=self._ctx.rng,
+                cluster=self._names,
+                is_synced=self._synced,
+            ),
+        )
+        self._digest = _digest_of(blocks)
+        return server
+
+    async def run(self) -> int:
+        """Serve until stopped; 1 if the Corefile is wrong or a port is in use."""
+        try:
+            server = self._build(self._parse())
+        except CorefileError as error:
+            self._ctx.print(str(error))
+            return 1
+        try:
+            return await self._run(server)
+        finally:
+            for resource, (_, handler) in self._followed.items():
+                assert self._watches is not None
+                self._watches.leave(resource, handler)
+
+    async def _run(self, server: DnsServer) -> int:
+        async with asyncio.TaskGroup() as group:
+            self._watch(server)
+            if self._watches is not None:
+                self._start(group, self._reach(self._watches))
+            await self._wait_for_cluster()
+            listener = DnsListener(server, self._ctx.network, self._ctx.clock, self._ctx.print)
+            if server.endpoints:
+                self._start(group, self._serve_endpoints(server.endpoints, listener))
+            try:
+                return await self._serve(server, listener, group)
+            finally:
+                listener.close()
+                for task in self._tasks:
+                    task.cancel()
+
+    def _start(self, group: asyncio.TaskGroup, work: Coroutine[Any, Any, None]) -> None:
+        self._tasks.append(group.create_task(work))
+
+    def _watch(self, server: DnsServer) -> None:
+        """Follow what the plugins need, once the API server can be reached."""
+        if server.uses_cluster:
+            self._wanted = {
+                NAMESPACES: self._names.namespace_changed,
+                SERVICES: self._names.service_changed,
+                ENDPOINTSLICES: self._names.slice_changed,
+            }
+        if server.uses_pods:
+            self._wanted[PODS] = self._names.pod_changed
+        if self._can_reach.is_set():
+            self._follow()
+
+    def _follow(self) -> None:
+        assert self._watches is not None
+        for resource, changed in self._wanted.items():
+            if resource not in self._followed:
+                handler = _handler(changed)
+                informer = self._watches.follow(resource, handler)
+                self._followed[resource] = informer, handler
+
+    async def _reach(self, watches: ClusterWatches) -> None:
+        """Connect to the API server over the pod's own network: without one, nothing is known."""
+        env = self._ctx.env
+        host, port = (env.get(f"KUBERNETES_SERVICE_{each}", "") for each in ("HOST", "PORT"))
+        while True:
+            with contextlib.suppress(OSError):  # a TimeoutError is one, too
+                async with asyncio.timeout(REACH_TIMEOUT_S):
+                    _, writer = await self._ctx.network.open_connection(host, int(port or 443))
+                    writer.close()
+                    break
+            await asyncio.sleep(REACH_AGAIN_S)
+        if watches.needs_account and self._wanted:
+            await self._ask_as_account()
+            return
+        self._follow()
+        self._can_reach.set()
+
+    async def _ask_as_account(self) -> None:
+        """Follow the cluster with the rights of the pod's service account, until cancelled."""
+        log = logging.Logger("coredns")
+        log.addHandler(PrintedLog(self._ctx.print))
+        async with in_cluster_client(self._ctx, "coredns") as client:
+            self._watches = ClusterWatches(client, log, {})
+            self._follow()
+            self._can_reach.set()
+            await self._watches.run()
+
+    async def _wait_for_cluster(self) -> None:
+        if not self._wanted:
+            return
+        try:
+            async with asyncio.timeout(STARTUP_TIMEOUT_S):
+                await self._can_reach.wait()
+                for informer, _ in self._followed.values():
+                    await informer.synced.wait()
+        except TimeoutError:
+            self._ctx.print(
+                "[WARNING] plugin/kubernetes: starting server with unsynced Kubernetes API"
+            )
+
+    async def _serve(
+        self, server: DnsServer, listener: DnsListener, group: asyncio.TaskGroup
+    ) -> int:
+        try:
+            await listener.start()
+        except OSError as error:
+            reason = (error.strerror or str(error)).lower()
+            self._ctx.print(f"listen tcp :{min(server.ports, default=53)}: bind: {reason}")
+            return 1
+        for port in server.ports.values():
+            for name in port.zones:
+                self._ctx.print(f"{name}:{port.number}")
+        if server.reload_s:
+            self._ctx.print(f"[INFO] plugin/reload: Running configuration SHA512 = {self._digest}")
+            self._start(group, self._reload(server.reload_s, listener, group))
+        self._ctx.print(f"CoreDNS-{self._version}")
+        self._ctx.print("linux/amd64, go1.21.11, a6338e9")
+        if found := await self._loop(server, listener):
+            self._ctx.print(found)
+            return 1
+        await self._ctx.stop.wait()
+        self._ctx.print("[INFO] SIGTERM: Shutting down servers then terminating")
+        return 0
+
+    async def _reload(
+        self, interval_s: float, listener: DnsListener, group: asyncio.TaskGroup
+    ) -> None:
+        """Apply changes of the Corefile and its imports; invalid ones change nothing."""
+        tried = self._digest
+        while interval_s:
+            await asyncio.sleep(interval_s)
+            try:
+                blocks = self._parse()
+            except CorefileError as error:
+                self._ctx.print(f"[WARNING] plugin/reload: Corefile parse failed: {error}")
+                continue
+            if (digest := _digest_of(blocks)) == tried:
+                continue
+            tried = digest
+            self._ctx.print("[INFO] Reloading")
+            try:
+                server = self._build(blocks)
+                await listener.replace(server)
+            except (CorefileError, OSError) as error:
+                self._ctx.print(f"[ERROR] Restart failed: {error}")
+                self._ctx.print(
+                    "[ERROR] plugin/reload: Corefile changed but reload failed: starting with "
+                    "listener file descriptors"
+                )
+                continue
+            self._watch(server)
+            interval_s = server.reload_s
+            self._ctx.print(f"[INFO] plugin/reload: Running configuration SHA512 = {digest}")
+            self._ctx.print("[INFO] Reloading complete")
+
+    async def _loop(self, server: DnsServer, listener: DnsListener) -> str:
+        """Ask for each ``loop`` plugin's name; the line with which it ends the program, or ""."""
+        for number, loop in server.loops:
+            client = Client("127.0.0.1", 0, "udp")
+            now = self._ctx.clock.time()
+            request = Request(loop.probe, loop.probe, HINFO, 1, client, now)
+            await listener.answer(server.ports[number], request)
+            if loop.found:
+                return loop.found
+        return ""
+
+    async def _serve_endpoints(self, endpoints: dict[str, str], listener: DnsListener) -> None:
+        """``/health``, ``/ready`` and ``/metrics``, each on its port."""
+        ports = {int(address.rpartition(":")[2] or 0): name for name, address in endpoints.items()}
+
+        async def handle(request: web.BaseRequest) -> web.StreamResponse:
+            here = request.transport.get_extra_info("sockname") if request.transport else None
+            match (ports[here[1]] if here else ""), request.path:
+                case "health", "/health":
+                    return Response(text="OK")
+                case "ready", "/ready" if self._synced():
+                    return Response(text="OK")
+                case "ready", "/ready":
+                    return Response(status=503, text="kubernetes")
+                case "prometheus", "/metrics":
+                    text = metrics_text(self._version, listener.requests, listener.replies)
+                    return Response(text=text)
+            return Response(status=404, text="404 page not found\n")
+
+        first, *others = ports
+        await serve_until_stopped(self._ctx, handle, first, extra_ports=tuple(others))
+
+
+class PrintedLog(logging.Handler):
+    """Prints what client-go would say."""
+
+    def __init__(self, write: Callable[[str], None]) -> None:
+        super().__init__(logging.WARNING)
+        self._write = write
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """See logging.Handler."""
+        self._write(f"[WARNING] plugin/kubernetes: {record.getMessage()}")
+
+
+def _digest_of(blocks: list[ServerBlock]) -> str:
+    """Hash the parsed configuration, so that imported files count too."""
+    return hashlib.sha512(repr(blocks).encode()).hexdigest()
+
+
+def _handler(changed: Changed) -> Handler:
+    return lambda _, old, new: changed(old, new)
+
+
+def _at_tag(image: Image, tag: str) -> Image:
+    version = version_of(tag) or LATEST
+
+    async def coredns(ctx: ContainerContext) -> int:
+        """Flags: ``-conf FILE``."""
+        return await CoreDns(ctx, version).run()
+
+    return replace(image, programs={"coredns": coredns})
+
+
+IMAGE: Final = Image(
+    names=("coredns/coredns", "rancher/mirrored-coredns-coredns", "rancher/coredns-coredns",
+           *(f"{each}/coredns/coredns" for each in KUBERNETES_REGISTRIES),
+           *(f"{each}/coredns" for each in KUBERNETES_REGISTRIES)),
+    size_bytes=18_562_039,
+    entrypoint=("/coredns",),
+    exposed_ports=("53/tcp", "53/udp"),
+    at_tag=_at_tag,
+    summary="the cluster's DNS server, configured by a Corefile",
+)  # fmt: skip

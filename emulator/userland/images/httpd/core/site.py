@@ -1,0 +1,449 @@
+"""What the server answers to a request: a page, a file, or what another server says."""
+
+from __future__ import annotations
+
+import email.utils
+import posixpath
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+from urllib.parse import quote, urlsplit
+
+from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.userland.images.httpd.core.config import Setting, last
+from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
+from podwire.emulator.userland.workloads.web_site import byte_range, path_of, type_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from podwire.emulator.userland.images.httpd.core.config import Config, Server
+    from podwire.emulator.userland.workloads.context import Files
+
+_METHODS: Final = frozenset(
+    ("GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH", "PROPFIND")
+)
+_READING: Final = ("GET", "HEAD", "POST")
+ALLOW: Final = "OPTIONS,HEAD,GET,POST,TRACE"
+_PAGE_TYPE: Final = "text/html; charset=iso-8859-1"
+_REDIRECTIONS: Final = {"temp": 302, "permanent": 301, "seeother": 303, "gone": 410}
+
+
+class Asked(NamedTuple):
+    """A request; the names of headers are in lower case."""
+
+    method: str
+    target: str
+    headers: Mapping[str, str]
+    client: str
+    port: int
+
+
+class FilePart(NamedTuple):
+    """The bytes of a file from ``begin`` up to ``end``."""
+
+    path: str
+    begin: int
+    end: int
+
+
+class Forward(NamedTuple):
+    """A request for another server, and how its redirections are changed back."""
+
+    host: str
+    port: int
+    target: str
+    preserve_host: bool
+    reverse: tuple[tuple[str, str], ...]
+
+
+@dataclass(slots=True)
+class Answer:
+    """A response without date, server and connection.
+
+    ``errors`` are lines for the log; ``uri`` is the path of an index that was found, for it, too.
+    """
+
+    status: int
+    headers: list[tuple[str, str]]
+    body: bytes | FilePart = b""
+    errors: list[tuple[str, str]] = field(default_factory=list)
+    settings: tuple[Setting, ...] = ()
+    uri: str = ""
+
+    @property
+    def reason(self) -> str:
+        return REASONS.get(self.status, "Unknown")
+
+    @property
+    def size(self) -> int:
+        body = self.body
+        return len(body) if isinstance(body, bytes) else body.end - body.begin
+
+
+class Site:
+    """Answers as a configuration says; ``version`` is the server's."""
+
+    def __init__(self, config: Config, files: Files, version: tuple[int, ...]) -> None:
+        self._config = config
+        self._files = files
+        self._version = version
+
+    def server(self, asked: Asked) -> Server:
+        """The virtual host for a request: by port and name, else the first one there."""
+        host = asked.headers.get("host", "").partition(":")[0].lower()
+        there = [
+            each
+            for each in self._config.hosts
+            if any(_is_for(address, asked.port) for address in each.addresses)
+        ]
+        named = [each for each in there if any(_is_named(name, host) for name in each.names)]
+        return next(iter([*named, *there]), self._config.main)
+
+    def answer(self, asked: Asked) -> Answer | Forward:
+        """The answer, with the headers and error documents that the configuration adds."""
+        server = self.server(asked)
+        found = self._answer(asked, server)
+        if isinstance(found, Forward):
+            return found
+        return self._finished(found, asked, server)
+
+    def failure(self, status: int, asked: Asked, *errors: tuple[str, str]) -> Answer:
+        """The answer when another server, or the request itself, is at fault."""
+        server = self.server(asked)
+        found = self._error(status, asked)
+        found.errors += errors
+        found.settings = tuple(server.settings)
+        return self._finished(found, asked, server)
+
+    # -- the steps of a request ------------------------------------------------------------------
+
+    def _answer(self, asked: Asked, server: Server) -> Answer | Forward:
+        if asked.method not in _METHODS:
+            line = f"AH00135: Invalid method in request {asked.method} {asked.target} HTTP/1.1"
+            return self._error(501, asked, ("core:error", line))
+        if asked.method == "TRACE":
+            lines = [f"TRACE {asked.target} HTTP/1.1"]
+            lines += [f"{name.title()}: {value}" for name, value in asked.headers.items()]
+            echo = "\r\n".join([*lines, "", ""]).encode()
+            return Answer(200, _described(echo, "message/http"), echo)
+        path = path_of(asked.target)
+        if path is None:
+            return self._error(
+                400, asked, ("core:error", f"AH10244: invalid URI path ({asked.target})")
+            )
+        if "%2f" in asked.target.partition("?")[0].lower():
+            return self._error(404, asked)
+        for setting in server.settings:
+            if setting.name == "proxypass" and (to := _mapped(path, setting.args)) is not None:
+                if setting.args[1] == "!":
+                    break
+                return _forward(to, asked, server)
+        if redirected := self._redirect(path, asked, server.settings):
+            return redirected
+        target = self._translate(path, server)
+        settings = self._settings(server, path, target)
+        if redirected := self._redirect(path, asked, settings[len(server.settings) :]):
+            return redirected
+        return self._from_files(asked, path, target, settings)
+
+    def _translate(self, path: str, server: Server) -> str:
+        """The file of a URL's path."""
+        for name, args in server.settings:
+            if name in ("alias", "scriptalias") and (to := _mapped(path, args)) is not None:
+                return to
+            if name == "aliasmatch" and (match := Pattern(args[0]).search(path)):
+                return match.expand(re.sub(r"\$(\d)", r"\\\1", args[1]))
+        root = server.last("documentroot", self._config.path("htdocs"))
+        return f"{root.rstrip('/')}{path}"
+
+    def _settings(self, server: Server, path: str, target: str) -> tuple[Setting, ...]:
+        """All that holds for a file: directories, outer ones first, then names, then URLs."""
+        plain = target.rstrip("/") or "/"
+        texts = {"directory": plain, "files": posixpath.basename(plain), "location": path}
+        order = {"directory": 0, "files": 1, "location": 2}
+        found = [each for each in server.sections if each.matches(texts[each.kind])]
+        found.sort(
+            key=lambda each: (
+                order[each.kind],
+                each.is_regex,
+                each.pattern.rstrip("/").count("/") if each.kind == "directory" else 0,
+            )
+        )
+        return (*server.settings, *(one for each in found for one in each.settings))
+
+    def _redirect(self, path: str, asked: Asked, settings: Iterable[Setting]) -> Answer | None:
+        for name, args in settings:
+            if not name.startswith("redirect"):
+                continue
+            status = {"redirectpermanent": 301}.get(name, 302)
+            if args[0].lower() in _REDIRECTIONS or args[0].isdigit():
+                word, *args_left = args
+                status = int(word) if word.isdigit() else _REDIRECTIONS[word.lower()]
+                args = tuple(args_left)
+            if name == "redirectmatch":
+                match = Pattern(args[0]).search(path)
+                to = match and match.expand(re.sub(r"\$(\d)", r"\\\1", args[1]))
+            else:
+                to = _mapped(path, (args[0], args[1] if len(args) > 1 else ""))
+            if to is None:
+                continue
+            if not 300 <= status < 400:
+                return self._error(status, asked)
+            query = asked.target.partition("?")[2]
+            if query and "?" not in to:
+                to = f"{to}?{query}"
+            return self._moved(status, asked, to)
+        return None
+
+    def _moved(self, status: int, asked: Asked, to: str) -> Answer:
+        if to.startswith("/"):
+            to = f"http://{asked.headers.get('host', 'localhost')}{to}"
+        page = error_page(status, self._version, to=to)
+        return Answer(status, [("Location", to), *_described(page, _PAGE_TYPE)], page)
+
+    def _from_files(
+        self, asked: Asked, path: str, target: str, settings: tuple[Setting, ...]
+    ) -> Answer:
+        files, plain = self._files, target.rstrip("/") or "/"
+        if not _is_granted(settings, asked):
+            line = f"AH01630: client denied by server configuration: {target}"
+            return self._error(403, asked, ("authz_core:error", line), settings=settings)
+        is_dir = files.is_dir(plain)
+        if is_dir and not target.endswith("/"):
+            query = asked.target.partition("?")[2]
+            found = self._moved(301, asked, quote(f"{path}/") + (f"?{query}" if query else ""))
+            found.settings = settings
+            return found
+        if is_dir:
+            names = last(settings, "directoryindex", ("index.html",))
+            folder = plain.rstrip("/")
+            if index := next((each for each in names if files.exists(f"{folder}/{each}")), ""):
+                # What <Files> says of the index is not asked for.
+                found = self._file(asked, f"{folder}/{index}", settings)
+                found.uri = f"{path}{index}"
+                return found
+        if asked.method not in _READING:
+            return self._unread(asked, settings)
+        if is_dir:
+            if _has_indexes(settings):
+                return self._list(asked, path, plain, settings)
+        elif files.exists(plain) and not target.endswith("/"):
+            return self._file(asked, plain, settings)
+        fallback = last(settings, "fallbackresource", ("disabled",))[0]
+        if fallback != "disabled":
+            root = last(settings, "documentroot", (self._config.path("htdocs"),))[0]
+            if files.exists(f"{root}{fallback}"):
+                return self._file(asked, f"{root}{fallback}", settings)
+        if not is_dir:
+            return self._error(404, asked, settings=settings)
+        line = (
+            f"AH01276: Cannot serve directory {plain}/: No matching DirectoryIndex "
+            f"({','.join(names)}) found, and server-generated directory index forbidden by "
+            "Options directive"
+        )
+        return self._error(403, asked, ("autoindex:error", line), settings=settings)
+
+    def _unread(self, asked: Asked, settings: tuple[Setting, ...]) -> Answer:
+        """The answer to a method that does not read files."""
+        if asked.method != "OPTIONS":
+            return self._error(405, asked, settings=settings)
+        headers = [("Allow", ALLOW), ("Content-Length", "0"), ("Content-Type", "text/html")]
+        return Answer(200, headers, settings=settings)
+
+    def _list(self, asked: Asked, path: str, folder: str, settings: tuple[Setting, ...]) -> Answer:
+        names = []
+        for name in sorted(self._files.listdir(folder)):
+            is_dir = self._files.is_dir(posixpath.join(folder, name))
+            if not name.startswith(".ht"):
+                names.append(f"{name}/" if is_dir else name)
+        page = listing(path, names, self._version)
+        return Answer(200, _described(page, "text/html;charset=ISO-8859-1"), page, [], settings)
+
+    def _file(self, asked: Asked, path: str, settings: tuple[Setting, ...]) -> Answer:
+        if asked.method not in _READING:
+            return self._unread(asked, settings)
+        size, modified = self._files.size(path), self._files.mtime(path)
+        etag = f'"{size:x}-{int(modified * 1_000_000):x}"'
+        date = email.utils.formatdate(modified, usegmt=True)
+        headers = [("Last-Modified", date), ("ETag", etag), ("Accept-Ranges", "bytes")]
+        given = asked.headers
+        tags = [each.strip() for each in given.get("if-none-match", "").split(",")]
+        if etag in tags or "*" in tags or (tags == [""] and given.get("if-modified-since") == date):
+            return Answer(304, headers, b"", [], settings)
+        kind = _type(path, settings)
+        beyond = re.fullmatch(r"bytes=(\d{1,18})-\d*", given.get("range", ""))
+        if beyond and int(beyond[1]) >= size:
+            return self._error(416, asked, settings=settings)
+        span = byte_range(given.get("range", ""), size)
+        begin, end = (0, size) if span is None else (span[0], span[1] + 1)
+        headers.append(("Content-Length", str(end - begin)))
+        if span is not None:
+            headers.append(("Content-Range", f"bytes {begin}-{end - 1}/{size}"))
+        if kind:
+            headers.append(("Content-Type", kind))
+        return Answer(206 if span else 200, headers, FilePart(path, begin, end), [], settings)
+
+    def _error(
+        self,
+        status: int,
+        asked: Asked,
+        *errors: tuple[str, str],
+        settings: tuple[Setting, ...] = (),
+    ) -> Answer:
+        page = error_page(status, self._version, method=asked.method)
+        headers = [("Allow", ALLOW)] if status in (405, 501) else []
+        headers += _described(page, _PAGE_TYPE)
+        return Answer(status, headers, page, list(errors), settings)
+
+    # -- what the configuration adds -------------------------------------------------------------
+
+    def _finished(self, found: Answer, asked: Asked, server: Server) -> Answer:
+        settings = found.settings or tuple(server.settings)
+        if found.status >= 400:
+            self._use_document(found, settings, server)
+        for name, args in settings:
+            if name == "header":
+                _change(found, args)
+        return found
+
+    def _use_document(self, found: Answer, settings: tuple[Setting, ...], server: Server) -> None:
+        """``ErrorDocument``: a text, a page of this server, or a place elsewhere."""
+        wanted = ""
+        for name, args in settings:
+            if name == "errordocument" and args[0] == str(found.status):
+                wanted = " ".join(args[1:])
+        if not wanted or wanted == "default":
+            return
+        others = [each for each in found.headers if not each[0].startswith("Content-")]
+        if "://" in wanted:
+            page = error_page(302, self._version, to=wanted)
+            found.status = 302
+            found.headers = [("Location", wanted), *_described(page, _PAGE_TYPE)]
+            found.body = page
+            return
+        if wanted.startswith("/"):
+            path = self._translate(wanted, server)
+            if not self._files.exists(path) or self._files.is_dir(path):
+                return
+            # The page is sent as if it had been asked for, with another status.
+            own = self._file(Asked("GET", wanted, {}, "", 0), path, settings)
+            found.headers, found.body = [*others, *own.headers], own.body
+            return
+        page = wanted.encode()
+        found.headers, found.body = [*others, *_described(page, _PAGE_TYPE)], page
+
+
+def _described(page: bytes, kind: str) -> list[tuple[str, str]]:
+    return [("Content-Length", str(len(page))), ("Content-Type", kind)]
+
+
+def _is_for(address: str, port: int) -> bool:
+    given = address.rpartition(":")[2] if ":" in address else "*"
+    return given in ("*", str(port))
+
+
+def _is_named(name: str, host: str) -> bool:
+    return name == host or (name.startswith("*.") and host.endswith(name[1:]))
+
+
+def _mapped(path: str, args: tuple[str, ...]) -> str | None:
+    """Where a path below ``args[0]`` leads, or None if it is not below."""
+    prefix, to = args[0], args[1]
+    if path == prefix or path.startswith(prefix if prefix.endswith("/") else f"{prefix}/"):
+        return f"{to}{path[len(prefix) :]}"
+    return None
+
+
+def _forward(to: str, asked: Asked, server: Server) -> Forward:
+    place, query = urlsplit(to), asked.target.partition("?")[2]
+    target = quote(place.path or "/", safe="/%:@!$&'()*+,;=-._~") + (f"?{query}" if query else "")
+    reverse = tuple(
+        (each.args[1], each.args[0])
+        for each in server.settings
+        if each.name == "proxypassreverse" and len(each.args) > 1
+    )
+    keeps = server.last("proxypreservehost", "off").lower() == "on"
+    return Forward(place.hostname or "", place.port or 80, target, keeps, reverse)
+
+
+def _is_granted(settings: tuple[Setting, ...], asked: Asked) -> bool:
+    """What the innermost ``Require`` lines say: one that holds is enough."""
+    answers: list[bool] = []
+    for name, args in settings:
+        if name == "require" and args:
+            if args[0] == "all":
+                # A section replaces what outer ones required.
+                answers = [args[1] == "granted"]
+            elif args[0] in ("ip", "host"):
+                answers = [*answers[-1:], any(asked.client.startswith(each) for each in args[1:])]
+                answers = answers[-1:]
+            elif args[0] == "local":
+                answers = [asked.client.startswith("127.")]
+        elif name == "deny" and args[-1:] == ("all",):
+            answers = [False]
+        elif name == "allow" and args[-1:] == ("all",):
+            answers = [True]
+    return any(answers) or not answers
+
+
+def _has_indexes(settings: tuple[Setting, ...]) -> bool:
+    has = False
+    for name, args in settings:
+        if name == "options":
+            words = [each.lower() for each in args]
+            if words and words[0][0] not in "+-":
+                has = False
+            for word in words:
+                if word.lstrip("+-") in ("indexes", "all"):
+                    has = not word.startswith("-")
+    return has
+
+
+def _type(path: str, settings: tuple[Setting, ...]) -> str:
+    kind = type_of(path)
+    if kind == "application/octet-stream" and not path.endswith(".bin"):
+        kind = ""  # the server says no type that it does not know
+    charset = ""
+    for name, args in settings:
+        if name == "addtype":
+            endings = tuple(f".{each.lstrip('.')}" for each in args[1:])
+            kind = args[0] if path.endswith(endings) else kind
+        elif name == "forcetype" and args:
+            kind = args[0]
+        elif name == "adddefaultcharset" and args:
+            charset = "" if args[0].lower() == "off" else args[0]
+    charset = "iso-8859-1" if charset.lower() == "on" else charset
+    if charset and kind in ("text/html", "text/plain"):
+        return f"{kind}; charset={charset.lower()}"
+    return kind
+
+
+def _change(found: Answer, args: tuple[str, ...]) -> None:
+    """``Header``; only ``always`` changes errors, too."""
+    always = args[0] == "always"
+    action, name, *rest = args[1:] if args[0] in ("always", "onsuccess") else args
+    if found.status >= 300 and found.status != 304 and not always:
+        return
+    value = rest[0] if rest else ""
+    same = [each for each in found.headers if each[0].lower() == name.lower()]
+    others = [each for each in found.headers if each not in same]
+    match action.lower():
+        case "unset":
+            found.headers = others
+            return
+        case "setifempty" if same:
+            return
+        case "append" | "merge" if same:
+            if action.lower() == "merge" and value in same[0][1]:
+                return
+            name, value = same[0][0], f"{same[0][1]}, {value}"
+        case "add" | "append" | "merge" | "setifempty":
+            others = found.headers
+        case "echo" | "edit" | "edit*" | "note":
+            return
+    # Where the server puts them: before range and type, those for every status before all.
+    last_ones = ("Content-Range", "Content-Type")
+    at = next((i for i, each in enumerate(others) if each[0] in last_ones), len(others))
+    at = 0 if always else at
+    found.headers = [*others[:at], (name, value), *others[at:]]

@@ -1,0 +1,80 @@
+"""Traefik's whoami: answers with the details of the request and of the pod."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.workloads.go_program import (
+    flag_value,
+    listen_and_serve,
+    text_response,
+)
+from podwire.emulator.userland.workloads.httpd import Response, peer_of
+from podwire.emulator.userland.workloads.image import Image
+
+if TYPE_CHECKING:
+    from aiohttp import web
+
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+
+async def whoami(ctx: ContainerContext) -> int:
+    """Flags: ``--port`` (default 80), ``--name``.  Paths: / (text), /api (JSON), /health."""
+    name = flag_value(ctx.argv, "name", ctx.env.get("WHOAMI_NAME", ""))
+    port = int(flag_value(ctx.argv, "port", ctx.env.get("WHOAMI_PORT_NUMBER", "80")))
+
+    async def handle(request: web.BaseRequest) -> web.StreamResponse:
+        if request.path == "/health":
+            return Response(status=200)
+        if request.path == "/api":
+            return Response(
+                body=json.dumps(_document(ctx, request, name), separators=(",", ":")).encode()
+                + b"\n",
+                headers={"Content-Type": "application/json"},
+            )
+        return text_response(_text(ctx, request, name))
+
+    ctx.print(f"Starting up on port {port}")
+    return await listen_and_serve(ctx, handle, port)
+
+
+def _document(ctx: ContainerContext, request: web.BaseRequest, name: str) -> dict[str, object]:
+    peer, peer_port = peer_of(request)
+    return {
+        "hostname": ctx.hostname,
+        "ip": list(ctx.addresses),
+        "headers": {key.title(): [value] for key, value in request.headers.items()},
+        "url": request.raw_path,
+        "host": request.headers.get("Host", ""),
+        "method": request.method,
+        "remoteAddr": f"{peer}:{peer_port}",
+        **({"name": name} if name else {}),
+    }
+
+
+def _text(ctx: ContainerContext, request: web.BaseRequest, name: str) -> str:
+    peer, peer_port = peer_of(request)
+    version = request.version
+    lines = [f"Name: {name}"] if name else []
+    lines.append(f"Hostname: {ctx.hostname}")
+    lines += [f"IP: {address}" for address in ctx.addresses]
+    lines.append(f"RemoteAddr: {peer}:{peer_port}")
+    lines.append(f"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}")
+    lines.append(f"Host: {request.headers.get('Host', '')}")
+    lines += [
+        f"{key.title()}: {value}"
+        for key, value in sorted(request.headers.items())
+        if key.lower() != "host"
+    ]
+    return "\n".join(lines) + "\n\n"
+
+
+IMAGE: Final = Image(
+    names=("traefik/whoami", "containous/whoami"),
+    size_bytes=2_929_433,
+    entrypoint=("/whoami",),
+    exposed_ports=("80/tcp",),
+    programs={"whoami": whoami},
+    summary="echoes the request and the pod's addresses",
+)

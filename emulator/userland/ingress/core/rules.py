@@ -1,0 +1,205 @@
+"""What the Ingresses of a cluster say, host by host.
+
+Source: kubernetes/ingress-nginx, internal/ingress/controller.  Of two Ingresses with the same host
+and path the older one counts.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.kube.client.meta import annotations_of, key_of, name_of, namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from podwire.emulator.kube.client.store import Lister
+
+    Object = Mapping[str, Any]
+
+PREFIX: Final = "nginx.ingress.kubernetes.io/"
+CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
+DEFAULT_CLASS: Final = "ingressclass.kubernetes.io/is-default-class"
+SERVICE_NAME: Final = "kubernetes.io/service-name"
+BY_SERVICE: Final = "by-service"
+ANY_HOST: Final = "_"
+# The API server accepts any number as the port of an EndpointSlice.
+_PORTS: Final = range(1, 65536)
+# Annotations that have an effect; others are named in the log.
+ANNOTATIONS: Final = frozenset(
+    (
+        *("rewrite-target", "use-regex", "ssl-redirect", "force-ssl-redirect", "app-root"),
+        *("permanent-redirect", "temporal-redirect", "backend-protocol", "proxy-body-size"),
+        *("upstream-vhost", "proxy-read-timeout", "proxy-connect-timeout"),
+    )
+)
+
+
+class Known(NamedTuple):
+    """The objects that decide, as the API server has them; slices have the index BY_SERVICE."""
+
+    services: Lister
+    slices: Lister
+    secrets: Lister
+
+
+class Backend(NamedTuple):
+    """A port of a Service, and the addresses of its ready pods."""
+
+    name: str
+    addresses: tuple[str, ...]
+
+
+class Rule(NamedTuple):
+    """Where requests for a path go; ``kind`` is the pathType, ``options`` are annotations."""
+
+    path: str
+    kind: str
+    backend: Backend | None
+    ingress: str
+    options: Mapping[str, str]
+
+
+class Host(NamedTuple):
+    """The rules for one host name; ``secret`` is the key of its certificate, "" without TLS."""
+
+    name: str
+    rules: tuple[Rule, ...]
+    secret: str
+
+
+def slices_by_service(piece: Object) -> tuple[str, ...]:
+    """The index BY_SERVICE."""
+    service = (piece["metadata"].get("labels") or {}).get(SERVICE_NAME)
+    return (f"{namespace_of(piece)}/{service}",) if service else ()
+
+
+def is_ours(
+    ingress: Object,
+    classes: Iterable[Object],
+    controller: str,
+    class_name: str,
+    *,
+    without_class: bool = False,
+) -> bool:
+    """Whether this controller serves an Ingress: by its class, or as the default one.
+
+    ``without_class``: it serves every Ingress that names no class.
+    """
+    wanted = ingress["spec"].get("ingressClassName")
+    if wanted is None:
+        named = annotations_of(ingress).get(CLASS_ANNOTATION)
+        if named is not None:
+            ours = {name_of(each) for each in classes if _controller(each) == controller}
+            return named == class_name or named in ours
+        return without_class or any(
+            _controller(each) == controller and annotations_of(each).get(DEFAULT_CLASS) == "true"
+            for each in classes
+        )
+    return any(name_of(each) == wanted and _controller(each) == controller for each in classes)
+
+
+def watches_without_class(argv: Iterable[str]) -> bool:
+    """The boolean flag ``--watch-ingress-without-class``; without a value it is true."""
+    flags = (word.partition("=") for word in argv)
+    values = [
+        v if eq else "true" for name, eq, v in flags if name == "--watch-ingress-without-class"
+    ]
+    return bool(values) and values[-1].lower() in ("1", "t", "true")
+
+
+def status_addresses(listed: str) -> list[dict[str, str]]:
+    """The entries of an Ingress's status for ``--publish-status-address``."""
+    found = []
+    for address in filter(None, (each.strip() for each in listed.split(","))):
+        is_ip = ":" in address or address.replace(".", "").isdecimal()
+        found.append({"ip" if is_ip else "hostname": address})
+    return found
+
+
+def _controller(ingress_class: Object) -> str:
+    return str((ingress_class.get("spec") or {}).get("controller") or "")
+
+
+def read_hosts(ingresses: Iterable[Object], known: Known) -> list[Host]:
+    """The hosts of these Ingresses, those without a name as ANY_HOST, which comes first."""
+    rules: dict[str, dict[tuple[str, str], Rule]] = {ANY_HOST: {}}
+    secrets: dict[str, str] = {}
+    oldest_first = sorted(
+        ingresses,
+        key=lambda each: (each["metadata"].get("creationTimestamp") or "", key_of(dict(each))),
+    )
+    for ingress in oldest_first:
+        spec, namespace = ingress["spec"], namespace_of(ingress)
+        options = options_of(ingress)
+        key = f"{namespace}/{name_of(ingress)}"
+
+        def add(
+            host: str,
+            path: str,
+            kind: str,
+            backend: Object | None,
+            where: tuple[str, str, Mapping[str, str]] = (namespace, key, options),
+        ) -> None:
+            found = find_backend(where[0], backend or {}, known)
+            rule = Rule(path, kind, found, where[1], where[2])
+            rules.setdefault(host or ANY_HOST, {}).setdefault((path, kind), rule)
+
+        for each in spec.get("rules") or ():
+            host = each.get("host") or ""
+            for path in (each.get("http") or {}).get("paths") or ():
+                kind = path.get("pathType") or "ImplementationSpecific"
+                add(host, path.get("path") or "/", kind, path.get("backend"))
+            if spec.get("defaultBackend"):
+                add(host, "/", "Prefix", spec["defaultBackend"])
+        if spec.get("defaultBackend") and not spec.get("rules"):
+            add("", "/", "Prefix", spec["defaultBackend"])
+        for each in spec.get("tls") or ():
+            secret = f"{namespace}/{each.get('secretName') or ''}"
+            for host in each.get("hosts") or [rule.get("host") or "" for rule in spec["rules"]]:
+                secrets.setdefault(host or ANY_HOST, secret)
+    return [
+        Host(name, tuple(found.values()), secrets.get(name, "")) for name, found in rules.items()
+    ]
+
+
+def options_of(ingress: Object) -> dict[str, str]:
+    """The annotations for this controller, without their prefix."""
+    return {
+        name.removeprefix(PREFIX): text
+        for name, text in annotations_of(ingress).items()
+        if name.startswith(PREFIX)
+    }
+
+
+def find_backend(namespace: str, backend: Object, known: Known) -> Backend | None:
+    """The pods behind a Service's port; None if there is no such port."""
+    wanted = backend.get("service") or {}
+    name, port = wanted.get("name") or "", wanted.get("port") or {}
+    service = known.services.get(namespace, name)
+    if service is None:
+        return None
+    asked = port.get("name") or port.get("number")
+    found = [
+        each
+        for each in service["spec"].get("ports") or ()
+        if asked in (each.get("name"), each["port"])
+    ]
+    if not found:
+        return None
+    port_name = found[0].get("name") or ""
+    addresses = [
+        f"{address}:{number}"
+        for piece in known.slices.by_index(BY_SERVICE, f"{namespace}/{name}")
+        for number in [_number(piece, port_name)]
+        if number in _PORTS
+        for endpoint in piece.get("endpoints") or ()
+        if (endpoint.get("conditions") or {}).get("ready") is not False
+        for address in endpoint["addresses"]
+    ]
+    return Backend(f"{namespace}-{name}-{asked}", tuple(sorted(addresses)))
+
+
+def _number(piece: Object, name: str) -> int:
+    ports = piece.get("ports") or ()
+    return next((each.get("port", 0) for each in ports if (each.get("name") or "") == name), 0)

@@ -1,0 +1,299 @@
+"""The program of the Ingress controller: writes the configuration of nginx and runs it."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import logging
+import ssl
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.informer import SharedInformers
+from podwire.emulator.kube.client.meta import key_of, name_of, namespace_of
+from podwire.emulator.kube.client.resource import (
+    ENDPOINTSLICES,
+    INGRESSCLASSES,
+    INGRESSES,
+    SECRETS,
+    SERVICES,
+)
+from podwire.emulator.userland.ingress.core.rules import (
+    ANNOTATIONS,
+    BY_SERVICE,
+    Known,
+    is_ours,
+    options_of,
+    read_hosts,
+    slices_by_service,
+    status_addresses,
+    watches_without_class,
+)
+from podwire.emulator.userland.ingress.core.template import (
+    CERTIFICATES,
+    FAKE_CERTIFICATE,
+    configuration,
+)
+from podwire.emulator.userland.nginx.core.build import load
+from podwire.emulator.userland.nginx.core.syntax import ConfigError
+from podwire.emulator.userland.nginx.programs import CONFIG, Master
+from podwire.emulator.userland.shell.files import MemoryFiles
+from podwire.emulator.userland.workloads.go_program import flag_value
+from podwire.emulator.userland.workloads.in_cluster import NotInClusterError, in_cluster_client
+from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+    Object = dict[str, Any]
+
+CONTROLLER: Final = "k8s.io/ingress-nginx"
+FAKE_SUBJECT: Final = "CN=Kubernetes Ingress Controller Fake Certificate,O=Acme Co"
+# Changes that come together are obeyed together.
+GATHER_S: Final = 0.05
+# After the API server has not taken the status of an Ingress.
+RETRY_S: Final = 5.0
+
+
+class IngressController:
+    """One run of the program."""
+
+    def __init__(self, ctx: ContainerContext, client: RestClient, version: str) -> None:
+        self._ctx = ctx
+        self._client = client
+        self._version = version
+        self._controller = flag_value(ctx.argv, "controller-class", CONTROLLER)
+        self._class_name = flag_value(ctx.argv, "ingress-class", "nginx")
+        self._published = flag_value(ctx.argv, "publish-service", "")
+        self._addresses = status_addresses(flag_value(ctx.argv, "publish-status-address", ""))
+        self._without_class = watches_without_class(ctx.argv)
+        self._changed = asyncio.Event()
+        self._informers = SharedInformers(client, _printed_log(ctx))
+        self._ingresses = self._follow(INGRESSES)
+        self._classes = self._follow(INGRESSCLASSES)
+        services = self._follow(SERVICES)
+        slices = self._follow(ENDPOINTSLICES)
+        slices.add_index(BY_SERVICE, slices_by_service)
+        secrets = self._follow(SECRETS)
+        self._known = Known(services.lister, slices.lister, secrets.lister)
+        self._text = ""
+        # By the keys of the Secrets in use: what is in them, and its file; "" if it is wrong.
+        self._certificates: dict[str, tuple[bytes, str]] = {}
+        # Ingresses that nginx refused, with its words, and annotations that were named in the log.
+        self._refused: dict[str, str] = {}
+        self._told: dict[str, None] = {}
+        self._served: dict[str, None] = {}
+
+    def _follow(self, resource: Any) -> Any:
+        selector = "type=kubernetes.io/tls" if resource is SECRETS else ""
+        informer = self._informers.informer(resource, field_selector=selector)
+        informer.add_handler(lambda *_: self._changed.set())
+        return informer
+
+    async def run(self) -> int:
+        """Serve until stopped."""
+        ctx = self._ctx
+        master = Master(ctx, self._version, CONFIG, "")
+        async with asyncio.TaskGroup() as group:
+            watching = group.create_task(self._informers.run())
+            if not await self._is_informed():
+                watching.cancel()
+                return 0
+            self._write()
+            serving = group.create_task(master.run())
+            following = group.create_task(self._obey(master))
+            code = await serving
+            watching.cancel()
+            following.cancel()
+        return code
+
+    async def _is_informed(self) -> bool:
+        """Wait until all objects are known; False if the container is to stop before."""
+        informed = asyncio.ensure_future(self._informers.wait_synced())
+        stopped = asyncio.ensure_future(self._ctx.stop.wait())
+        await asyncio.wait((informed, stopped), return_when=asyncio.FIRST_COMPLETED)
+        is_informed = informed.done()
+        for task in (informed, stopped):
+            task.cancel()
+        return is_informed
+
+    async def _obey(self, master: Master) -> None:
+        """Take over what changes, and say where Ingresses are served."""
+        while True:
+            self._changed.clear()
+            if self._write():
+                self._ctx.print("Configuration changes detected, backend reload required")
+                if await master.load():
+                    self._ctx.print("Backend successfully reloaded")
+            is_told = await self._publish()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(None if is_told else RETRY_S):
+                    await self._changed.wait()
+            await asyncio.sleep(GATHER_S)
+
+    # -- the configuration -------------------------------------------------------------------------
+
+    def _ours(self) -> list[Object]:
+        classes = self._classes.lister.list()
+        return [
+            ingress
+            for ingress in self._ingresses.lister.list()
+            if is_ours(
+                ingress,
+                classes,
+                self._controller,
+                self._class_name,
+                without_class=self._without_class,
+            )
+        ]
+
+    def _write(self) -> bool:
+        """Write the configuration; False if it is as before."""
+        ours = self._ours()
+        self._tell_annotations(ours)
+        hosts = read_hosts(ours, self._known)
+        before = self._certificates
+        certificates = self._write_certificates(dict.fromkeys(host.secret for host in hosts))
+        text = configuration(hosts, certificates)
+        if text == self._text and self._certificates == before:
+            return False
+        self._text = text
+        if self._problem(text):
+            ours = self._sound(ours, certificates)
+            text = configuration(read_hosts(ours, self._known), certificates)
+        self._served = {key_of(each): None for each in ours}
+        self._ctx.files.write(CONFIG, text.encode())
+        return True
+
+    def _problem(self, text: str) -> str:
+        """What nginx says of a configuration that it refuses, else ""."""
+        files = MemoryFiles(self._ctx.clock.time, files={CONFIG: (text.encode(), 0.0)})
+        files.write("/etc/nginx/mime.types", b"types { }")
+        try:
+            load(files, CONFIG, prefix="/etc/nginx", extra="", warn=lambda _: None)
+        except ConfigError as error:
+            return str(error)
+        return ""
+
+    def _sound(self, ingresses: Sequence[Object], certificates: dict[str, str]) -> list[Object]:
+        """Leave out the Ingresses that nginx refuses: the others must go on."""
+        sound = []
+        for ingress in ingresses:
+            text = configuration(read_hosts([ingress], self._known), certificates)
+            problem = self._problem(text)
+            if not problem:
+                sound.append(ingress)
+            elif self._refused.get(key_of(ingress)) != problem:
+                self._refused[key_of(ingress)] = problem
+                self._ctx.print(f"Ignoring ingress {key_of(ingress)}: {problem}")
+        return sound
+
+    def _tell_annotations(self, ingresses: Iterable[Object]) -> None:
+        for ingress in ingresses:
+            for name in options_of(ingress):
+                if name not in ANNOTATIONS and name not in self._told:
+                    self._told[name] = None
+                    self._ctx.print(f"Annotation {name} of {key_of(ingress)} is not emulated")
+
+    def _write_certificates(self, secrets: Iterable[str]) -> dict[str, str]:
+        """Write the certificates of these Secrets; returns their files by the keys of the Secrets.
+
+        One that nginx would refuse is left out, as all hosts would stay as they are.
+        """
+        files = self._ctx.files
+        if not files.is_dir(CERTIFICATES):
+            _make_dirs(files, CERTIFICATES)
+            # What clients get for hosts without a certificate.
+            fake = self_signed(FAKE_SUBJECT, ("ingress.local",), self._ctx.clock.time())
+            files.write(FAKE_CERTIFICATE, b"".join(fake))
+        before, self._certificates = self._certificates, {}
+        for key in secrets:
+            secret = self._known.secrets.get_by_key(key)
+            if secret is None:
+                continue
+            data = secret.get("data") or {}
+            parts = [base64.b64decode(data.get(name) or "") for name in ("tls.crt", "tls.key")]
+            text = b"\n".join(parts)
+            if key in before and before[key][0] == text:
+                self._certificates[key] = before[key]
+                continue
+            path = f"{CERTIFICATES}/{namespace_of(secret)}-{name_of(secret)}.pem"
+            files.write(path, text)
+            self._certificates[key] = text, path if self._is_certificate(key, *parts) else ""
+        return {key: path for key, (_, path) in self._certificates.items() if path}
+
+    def _is_certificate(self, key: str, certificate: bytes, private: bytes) -> bool:
+        try:
+            tls_context(certificate, private)
+        except ssl.SSLError as error:
+            self._ctx.print(
+                f'Error getting SSL certificate "{key}": {error.reason or error}. '
+                "Using default certificate"
+            )
+            return False
+        return True
+
+    # -- where it is served ------------------------------------------------------------------------
+
+    async def _publish(self) -> bool:
+        """Write the address of the published Service into the status of the Ingresses.
+
+        False if the API server has not taken it for all.
+        """
+        wanted = self._addresses
+        if not wanted:
+            service = self._known.services.get_by_key(self._published)
+            if service is None:
+                return True
+            ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
+            wanted = [{"ip": each["ip"]} for each in ingress if each.get("ip")]
+        is_told = True
+        for key in self._served:
+            found = self._ingresses.lister.get_by_key(key)
+            if found is None:
+                continue
+            has = ((found.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
+            if has != wanted:
+                # ingress-nginx's ClusterRole allows update, but not patch.
+                changed = {**found, "status": {"loadBalancer": {"ingress": wanted}}}
+                try:
+                    await self._client.update(INGRESSES, changed, subresource="status")
+                except (ApiError, ApiUnreachableError):
+                    is_told = False
+        return is_told
+
+
+def _make_dirs(files: Any, path: str) -> None:
+    parts = path.strip("/").split("/")
+    for end in range(1, len(parts) + 1):
+        folder = "/" + "/".join(parts[:end])
+        if not files.is_dir(folder):
+            files.make_dir(folder)
+
+
+def _printed_log(ctx: ContainerContext) -> logging.Logger:
+    """A log that goes to the container's."""
+    log = logging.Logger("ingress")
+
+    class Printed(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            ctx.print(record.getMessage())
+
+    log.addHandler(Printed(logging.WARNING))
+    return log
+
+
+async def run_controller(ctx: ContainerContext, version: str) -> int:
+    """``/nginx-ingress-controller``."""
+    ctx.print(f"NGINX Ingress controller\n  Release: v{version}")
+    try:
+        client = in_cluster_client(ctx, "nginx-ingress-controller")
+    except NotInClusterError as error:
+        ctx.print(str(error))
+        return 1
+    async with client:
+        return await IngressController(ctx, client, "1.27.1").run()

@@ -1,0 +1,438 @@
+"""nginx with a configuration of its own: connections, proxied requests and logs."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import posixpath
+from typing import TYPE_CHECKING, Final
+
+from aiohttp import web
+from multidict import CIMultiDict
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.tls.webhooks import trusting
+from podwire.emulator.userland.nginx.core.answer import (
+    NO_ANSWER,
+    Answer,
+    Attempt,
+    FilePart,
+    Forward,
+)
+from podwire.emulator.userland.nginx.core.capacity import Bodies, Connections
+from podwire.emulator.userland.nginx.core.proxy import relayed, request_headers
+from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, ERROR_LOG, Site
+from podwire.emulator.userland.nginx.core.variables import Request
+from podwire.emulator.userland.nginx.pages import error_time
+from podwire.emulator.userland.shell.http import (
+    BadReplyError,
+    EmptyReplyError,
+    Exchange,
+    ShortBodyError,
+)
+from podwire.emulator.userland.workloads.httpd import ClientClosedError, peer_of, while_connected
+from podwire.emulator.userland.workloads.web_site import PART_BYTES
+
+if TYPE_CHECKING:
+    import ssl
+    from collections.abc import AsyncIterator, Mapping
+
+    from aiohttp.abc import AbstractStreamWriter
+
+    from podwire.emulator.userland.nginx.core.config import Server
+    from podwire.emulator.userland.nginx.core.visit import Visit
+    from podwire.emulator.userland.shell.http import Head
+    from podwire.emulator.userland.workloads.context import ByteSink, ContainerContext
+
+# A request's body is kept in memory until a server has answered; nginx would use a file.
+MAX_KEPT_BODY_BYTES: Final = 8 * 1024 * 1024
+# An older connection gets a new number in the logs; nginx serves 1024 at a time by default.
+MAX_NUMBERED_CONNECTIONS: Final = 1024
+# The status in the log if the client does not wait for the answer.
+CLIENT_CLOSED: Final = 499
+# Requests with these methods are sent to a second server even if the first may have done them.
+_REPEATABLE: Final = frozenset(("GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRACE"))
+_LEVELS: Final = ("debug", "info", "notice", "warn", "error", "crit", "alert", "emerg")
+
+
+class _Response(web.StreamResponse):
+    """A response with exactly the headers that nginx would send, always of HTTP/1.1."""
+
+    async def _start(self, request: web.BaseRequest) -> AbstractStreamWriter:
+        self._req = request
+        writer = self._payload_writer = request._payload_writer
+        if "Transfer-Encoding" in self.headers and not self._must_be_empty_body:
+            writer.enable_chunking()
+        await writer.write_headers(f"HTTP/1.1 {self.status} {self.reason}", self._headers)
+        return writer
+
+
+def write_line(sink: ByteSink, line: str) -> None:
+    """Write a line that may contain bytes that are not UTF-8."""
+    sink.write(line.encode("utf-8", "surrogateescape") + b"\n")
+
+
+def _printable(value: str) -> str:
+    """A header's value that aiohttp can send: it refuses line ends and bytes that are no text."""
+    text = value.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
+    return text.replace("\r", " ").replace("\n", " ").replace("\0", " ")
+
+
+class _UpstreamError(Exception):
+    """An upstream server did not answer; ``kind`` is its name in ``proxy_next_upstream``."""
+
+    def __init__(self, status: int, kind: str, text: str, *, sent: bool) -> None:
+        super().__init__(text)
+        self.status = status
+        self.kind = kind
+        self.sent = sent
+
+
+class ConfiguredSite:
+    """Answers requests as the configuration says."""
+
+    def __init__(
+        self,
+        ctx: ContainerContext,
+        site: Site,
+        certificates: Mapping[Server, ssl.SSLContext] | None = None,
+    ) -> None:
+        self._ctx = ctx
+        self._site = site
+        self._certificates = certificates or {}
+        # The numbers of the latest connections by the client's address.
+        self._connections: dict[tuple[str, int], int] = {}
+        self._count = 0
+        self._table = Connections(site.config)
+        self._bodies = Bodies()
+        self.addresses = [(each.host, each.port) for each in site.config.sockets]
+        secure = {each.port for each in site.config.secure}
+        self.secure = [each for each in self.addresses if each[1] in secure]
+
+    def certificate(self, address: tuple[str, int], name: str) -> ssl.SSLContext | None:
+        """The TLS context for a client that asks for a name at an address."""
+        server, _ = self._site.server_for(address, name)
+        found = self._certificates.get(server)
+        if found is None:
+            found = self._certificates.get(self._site.server_for(address, "")[0])
+        return found
+
+    # -- requests ------------------------------------------------------------------------------
+
+    def _request(self, request: web.BaseRequest) -> Request:
+        transport = request.transport
+        here = (transport.get_extra_info("sockname") if transport else None) or ("", 80)
+        client = peer_of(request)
+        number = self._connections.pop(client, 0)
+        if not number:
+            self._count = number = self._count + 1
+        self._connections[client] = number
+        if len(self._connections) > MAX_NUMBERED_CONNECTIONS:
+            del self._connections[next(iter(self._connections))]
+        version = request.version
+        return Request(
+            method=request.method,
+            target=request.raw_path,
+            protocol=f"HTTP/{version.major}.{version.minor}",
+            headers=tuple(
+                (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
+                for name, value in request.raw_headers
+            ),
+            client=client,
+            server=(str(here[0]), int(here[1])),
+            connection=number,
+            identifier=self._ctx.rng.randbytes(16).hex(),
+            keep_alive=request.keep_alive,
+            body_bytes=request.content_length or 0,
+            tls=_tls_of(transport),
+        )
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Answer one request; without a free entry in the table, reset its connection."""
+        if not self._table.acquire():
+            line = f"{error_time(self._ctx.clock.time())} [alert] 7#7: {self._table.shortage}"
+            self._write(self._site.error_log(), line)
+            return _abort(request)
+        try:
+            return await self._handle(request)
+        finally:
+            self._table.release()
+
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        self._site.open += 1
+        visit = self._site.visit(self._request(request), self._ctx.clock.time())
+        try:
+            try:
+                outcome = visit.begin()
+            except UsageError as error:  # of a regular expression
+                visit.log_error(str(error))
+                outcome = visit.fail(500)
+            # The answer to an error may come from another server, and that may fail as well.
+            while isinstance(outcome, Forward):
+                watch = while_connected if outcome.ends_with_client else contextlib.nullcontext
+                async with watch(request):
+                    found = await self._forward(request, visit, outcome)
+                if isinstance(found, web.StreamResponse):
+                    return found
+                outcome = found
+            return await self._send(request, visit, outcome, self._content(outcome))
+        except ClientClosedError:
+            return _close(request, web.StreamResponse())
+        finally:
+            self._site.open -= 1
+            self._bodies.drop(visit.body)
+            visit.status = visit.status or CLIENT_CLOSED
+            visit.now_s = self._ctx.clock.time()
+            self._log(visit)
+
+    def page(self, request: web.BaseRequest, status: int) -> web.StreamResponse:
+        """The error page for a request that could not be parsed."""
+        visit = self._site.visit(
+            self._request(request)._replace(keep_alive=False), self._ctx.clock.time()
+        )
+        answer = visit.fail(status)
+        assert isinstance(answer, Answer)
+        body = answer.body if isinstance(answer.body, bytes) else b""
+        visit.sent_bytes = len(body)
+        self._log(visit)
+        headers = CIMultiDict(answer.headers)
+        return web.Response(status=status, reason=answer.reason, headers=headers, body=body)
+
+    async def _content(self, answer: Answer) -> AsyncIterator[bytes]:
+        body = answer.body
+        if isinstance(body, FilePart):
+            for offset in range(body.begin, body.end, PART_BYTES):
+                size = min(PART_BYTES, body.end - offset)
+                yield self._ctx.files.read_part(body.path, offset, size)
+        elif body:
+            yield body
+
+    async def _send(
+        self,
+        request: web.BaseRequest,
+        visit: Visit,
+        answer: Answer,
+        body: AsyncIterator[bytes],
+    ) -> web.StreamResponse:
+        response = _Response(status=answer.status, reason=answer.reason)
+        if answer.status == NO_ANSWER:
+            return _close(request, response)
+        for name, value in answer.headers:
+            response.headers.add(name, _printable(value))
+        if answer.keep_alive:
+            response._keep_alive = True
+        else:
+            response.force_close()
+        visit.head_bytes = sum(len(name) + len(value) + 4 for name, value in answer.headers) + 20
+        await response.prepare(request)
+        if visit.request.method != "HEAD" and answer.status not in (204, 304):
+            async for data in body:
+                visit.sent_bytes += len(data)
+                await response.write(data)
+        await response.write_eof()
+        return response
+
+    # -- proxied requests ----------------------------------------------------------------------
+
+    async def _forward(
+        self, request: web.BaseRequest, visit: Visit, forward: Forward
+    ) -> web.StreamResponse | Answer | Forward:
+        if not visit.body and request.body_exists:
+            body = await _read_body(request, min(forward.max_body, MAX_KEPT_BODY_BYTES))
+            if body is None:
+                visit.log_error("client intended to send too large chunked body")
+                return visit.fail(413)
+            visit.body = body = self._bodies.keep(body)
+        group = forward.upstream
+        if group is None:
+            try:
+                addresses = await self._ctx.network.getaddrinfo(forward.host)
+            except OSError:
+                visit.log_error(f"{forward.host} could not be resolved (3: Host not found)")
+                return visit.fail(502)
+            group = forward.group(addresses)
+        tried: set[int] = set()
+        while True:
+            now = self._ctx.clock.time()
+            chosen = group.choose(tried, visit.request.client[0], now_s=now)
+            if chosen is None:
+                visit.attempts.append(Attempt(group.name))
+                visit.log_error(
+                    "no live upstreams while connecting to upstream",
+                    upstream=f"http://{group.name}{forward.target}",
+                )
+                return visit.fail(502)
+            number, peer = chosen
+            tried.add(number)
+            more = len(tried) < len(group.peers) and len(tried) != forward.tries
+            attempt = Attempt(peer.address, status=0)
+            visit.attempts.append(attempt)
+            where = f"{'https' if forward.tls else 'http'}://{peer.address}{forward.target}"
+            if not self._table.acquire():
+                attempt.status = 502
+                group.report(peer, failed=False, now_s=now)
+                text = f"{self._table.shortage} while connecting to upstream"
+                visit.log_error(text, level="alert", upstream=where)
+                return visit.fail(500)
+            failed = True
+            try:
+                async with Exchange(
+                    self._ctx.network,
+                    peer.host,
+                    peer.port,
+                    # nginx does not check the certificates of upstream servers.
+                    tls=trusting(b"", checks=False) if forward.tls else None,
+                    server_name=forward.host if forward.tls else "",
+                ) as exchange:
+                    head = await self._ask(exchange, visit, forward, attempt, now)
+                    attempt.status = head.status
+                    again = f"http_{head.status}" in forward.retry_on
+                    if again and more:
+                        continue
+                    failed = again
+                    return await self._relay(request, visit, forward, exchange, head)
+            except asyncio.CancelledError:
+                # A client that gives up does not count towards the server's max_fails.
+                failed = False
+                raise
+            except _UpstreamError as error:
+                attempt.status = error.status
+                visit.now_s = self._ctx.clock.time()
+                visit.log_error(str(error), upstream=where)
+                repeatable = forward.method in _REPEATABLE or "non_idempotent" in forward.retry_on
+                if error.kind in forward.retry_on and more and (repeatable or not error.sent):
+                    continue
+                return visit.fail(error.status)
+            finally:
+                self._table.release()
+                now_s = self._ctx.clock.time()
+                attempt.took_s = now_s - now
+                group.report(peer, failed=failed, now_s=now_s)
+
+    async def _ask(
+        self, exchange: Exchange, visit: Visit, forward: Forward, attempt: Attempt, began_s: float
+    ) -> Head:
+        """Connect and read the head of the answer."""
+        clock, doing = self._ctx.clock, "connecting to upstream"
+        try:
+            async with asyncio.timeout(forward.connect_s):
+                await exchange.connect()
+            attempt.connected = f"{clock.time() - began_s:.3f}"
+            doing = "reading response header from upstream"
+            async with asyncio.timeout(forward.read_s):
+                headers = [(name, _printable(value)) for name, value in request_headers(visit)]
+                body = visit.body if forward.send_body else b""
+                await exchange.send(
+                    forward.method, forward.target, headers, body, version=forward.version
+                )
+                head = await exchange.head()
+        except TimeoutError:
+            text = f"upstream timed out (110: Connection timed out) while {doing}"
+            raise _UpstreamError(504, "timeout", text, sent=doing[0] == "r") from None
+        except EmptyReplyError:
+            text = f"upstream prematurely closed connection while {doing}"
+            raise _UpstreamError(502, "error", text, sent=True) from None
+        except BadReplyError:
+            text = f"upstream sent no valid HTTP/1.0 header while {doing}"
+            raise _UpstreamError(502, "invalid_header", text, sent=True) from None
+        except OSError as error:
+            call = "connect()" if doing[0] == "c" else "recv()"
+            reason = os.strerror(error.errno or 0)
+            text = f"{call} failed ({error.errno}: {reason}) while {doing}"
+            raise _UpstreamError(502, "error", text, sent=doing[0] == "r") from None
+        if head.status == 101:
+            text = f"an upgraded connection is not emulated while {doing}"
+            raise _UpstreamError(502, "invalid_header", text, sent=True)
+        attempt.answered = f"{clock.time() - began_s:.3f}"
+        return head
+
+    async def _relay(
+        self,
+        request: web.BaseRequest,
+        visit: Visit,
+        forward: Forward,
+        exchange: Exchange,
+        head: Head,
+    ) -> web.StreamResponse | Answer | Forward:
+        found = relayed(visit, head.status, head.reason, head.headers)
+        if not isinstance(found, Answer) or found.body is not None:
+            return found
+        attempt = visit.attempts[-1]
+
+        async def body() -> AsyncIterator[bytes]:
+            parts = exchange.body(forward.method, head)
+            while True:
+                try:
+                    async with asyncio.timeout(forward.read_s):
+                        data = await anext(parts)
+                except StopAsyncIteration:
+                    return
+                attempt.body_bytes += len(data)
+                yield data
+
+        try:
+            return await self._send(request, visit, found, body())
+        except (ShortBodyError, BadReplyError, TimeoutError):
+            # The client must see that its answer is not whole.
+            visit.log_error("upstream prematurely closed connection while reading upstream")
+            if request.transport is not None:
+                request.transport.abort()
+            raise ConnectionResetError from None
+
+    # -- logs ----------------------------------------------------------------------------------
+
+    def _log(self, visit: Visit) -> None:
+        for path, line in self._site.access_lines(visit):
+            self._write(path, line)
+        directive = visit.scope.one("error_log")
+        level = directive.args[1] if directive and len(directive.args) > 1 else "error"
+        if level in _LEVELS[:5]:
+            for line in visit.errors:
+                self._write(self._site.error_log(visit), line)
+
+    def _write(self, path: str, line: str) -> None:
+        files = self._ctx.files
+        folder = posixpath.dirname(path)
+        if path in ("stderr", "/dev/stderr") or (path == ERROR_LOG and not files.is_dir(folder)):
+            write_line(self._ctx.stderr, line)
+        elif path == "/dev/stdout" or (path == ACCESS_LOG and not files.is_dir(folder)):
+            write_line(self._ctx.stdout, line)
+        else:
+            # As in nginx, a full disk costs only the lines.
+            with contextlib.suppress(OSError):
+                files.write(path, line.encode("utf-8", "surrogateescape") + b"\n", append=True)
+
+
+def _close(request: web.BaseRequest, response: web.StreamResponse) -> web.StreamResponse:
+    """Close the client's connection; the response is never sent."""
+    response.force_close()
+    if request.transport is not None:
+        request.transport.close()
+    return response
+
+
+def _abort(request: web.BaseRequest) -> web.StreamResponse:
+    """Reset the client's connection; the returned response is never sent."""
+    if request.transport is not None:
+        request.transport.abort()
+    return web.StreamResponse()
+
+
+async def _read_body(request: web.BaseRequest, most: int) -> bytes | None:
+    """The request's body, None if it is larger than ``most``."""
+    body = bytearray()
+    async for data in request.content.iter_chunked(PART_BYTES):
+        body += data
+        if len(body) > most:
+            return None
+    return bytes(body)
+
+
+def _tls_of(transport: asyncio.BaseTransport | None) -> tuple[str, str, str]:
+    """For ``Request.tls``."""
+    secure = transport.get_extra_info("ssl_object") if transport else None
+    if secure is None:
+        return ("", "", "")
+    cipher = secure.cipher()
+    return (secure.version() or "TLS", cipher[0] if cipher else "", "")

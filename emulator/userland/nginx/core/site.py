@@ -1,0 +1,139 @@
+"""A configuration that is in force: which server gets a request, and what is logged of it."""
+
+from __future__ import annotations
+
+import json
+import posixpath
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.nginx.core.config import ANY_ADDRESS, Listen
+from podwire.emulator.userland.nginx.core.maps import wildcard_of
+from podwire.emulator.userland.nginx.core.template import template
+from podwire.emulator.userland.nginx.core.visit import Visit
+
+if TYPE_CHECKING:
+    import re
+    from collections.abc import Iterator, Mapping
+
+    from podwire.emulator.userland.nginx.core.config import Config, Server
+    from podwire.emulator.userland.nginx.core.syntax import Files
+    from podwire.emulator.userland.nginx.core.upstream import Upstream
+    from podwire.emulator.userland.nginx.core.variables import Request
+
+ACCESS_LOG: Final = "/var/log/nginx/access.log"
+ERROR_LOG: Final = "/var/log/nginx/error.log"
+
+
+class Site:
+    """What nginx needs to answer requests."""
+
+    def __init__(
+        self,
+        config: Config,
+        upstreams: Mapping[str, Upstream],
+        *,
+        files: Files,
+        hostname: str,
+        version: str,
+    ) -> None:
+        self.config: Config = config
+        self.upstreams = upstreams
+        self.files = files
+        self.hostname: str = hostname
+        self.version: str = version
+        # Connections and requests, for stub_status.
+        self.open: int = 0
+        self.requests = self.accepted = 0
+
+    def counters(self) -> str:
+        """The page of ``stub_status``."""
+        return (
+            f"Active connections: {self.open} \nserver accepts handled requests\n"
+            f" {self.accepted} {self.accepted} {self.requests} \n"
+            f"Reading: 0 Writing: 1 Waiting: {max(0, self.open - 1)} \n"
+        )
+
+    def visit(self, request: Request, now_s: float) -> Visit:
+        """Begin with a request."""
+        self.requests += 1
+        self.accepted = max(self.accepted, request.connection)
+        host = request.header("Host")
+        if "://" in request.target.partition("?")[0]:
+            host = request.target.partition("://")[2].partition("/")[0]
+        if not host.endswith("]"):
+            name, colon, port = host.rpartition(":")
+            host = name if colon and port.isdecimal() else host
+        host = host.lower().removesuffix(".")
+        server, match = self.server_for(request.server, host)
+        visit = Visit(self, server, request, host or server.name, now_s)
+        if match is not None:
+            visit.capture(match)
+        return visit
+
+    def server_for(
+        self, address: tuple[str, int], host: str
+    ) -> tuple[Server, re.Match[str] | None]:
+        """The server for an address and a host name."""
+        listens = self.config.listens
+        servers = listens.get(Listen(*address)) or listens[Listen(ANY_ADDRESS, address[1])]
+        names: dict[str, Server] = {}
+        for server in servers:
+            for name in server.names:
+                names.setdefault(name, server)
+        if host in names:
+            return names[host], None
+        if wildcard := wildcard_of(host, names):
+            return names[wildcard], None
+        for server in servers:
+            for regex in server.patterns.values():
+                if match := regex.search(host):
+                    return server, match
+        return servers[0], None
+
+    def access_lines(self, visit: Visit) -> Iterator[tuple[str, str]]:
+        """The files and lines in which a request is logged."""
+        for directive in visit.scope.all("access_log"):
+            path, *options = directive.args
+            if path == "off":
+                return
+            condition = next((each[3:] for each in options if each.startswith("if=")), None)
+            if condition is not None and visit.fill(condition) in ("", "0"):
+                continue
+            name = options[0] if options and "=" not in options[0] else "combined"
+            yield self.path(visit.fill(path)), self._line(visit, name)
+        if not visit.scope.all("access_log"):
+            yield ACCESS_LOG, self._line(visit, "combined")
+
+    def _line(self, visit: Visit, name: str) -> str:
+        """A line of the access log; missing values are ``-``."""
+
+        text, escape = self.config.formats[name]
+
+        def value(variable: str) -> str:
+            found = visit.value(variable)
+            if escape == "json":
+                return json.dumps(found, ensure_ascii=False)[1:-1]
+            if escape == "none":
+                return found
+            return _logged(found) or ("" if visit.has(variable) else "-")
+
+        return template(text).fill(value)
+
+    def error_log(self, visit: Visit | None = None) -> str:
+        """The file of the error log."""
+        scope = visit.scope if visit else self.config.main
+        return self.path(scope.word("error_log", ERROR_LOG))
+
+    def path(self, path: str) -> str:
+        """An absolute path."""
+        return path if path == "stderr" else posixpath.join(self.config.prefix, path)
+
+
+def _logged(value: str) -> str:
+    """A value with quotes and unprintable characters as ``\\x22``."""
+    if value.isascii() and value.isprintable() and '"' not in value and "\\" not in value:
+        return value
+    return "".join(
+        chr(byte) if 32 <= byte < 127 and byte not in b'"\\' else f"\\x{byte:02X}"
+        for byte in value.encode("utf-8", "surrogateescape")
+    )

@@ -1,0 +1,74 @@
+"""The official image's entrypoint: scripts of /docker-entrypoint.d and templates."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+SCRIPTS: Final = "/docker-entrypoint.d"
+_TEMPLATES: Final = "20-envsubst-on-templates.sh"
+_VARIABLE: Final = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))", re.ASCII)
+
+
+async def prepare(ctx: ContainerContext) -> int:
+    """Do what the entrypoint does before it starts nginx; returns the status of a failed script."""
+    say: Callable[[str], None] = (
+        (lambda _: None) if ctx.env.get("NGINX_ENTRYPOINT_QUIET_LOGS") else ctx.print
+    )
+    names = ctx.files.listdir(SCRIPTS) if ctx.files.is_dir(SCRIPTS) else []
+    # The image's own script has its place among those of the user.
+    for name in sorted({*names, _TEMPLATES}):
+        path = f"{SCRIPTS}/{name}"
+        if name == _TEMPLATES and name not in names:
+            _fill_templates(ctx, say)
+        elif name.endswith((".sh", ".envsh")):
+            say(f"/docker-entrypoint.sh: Launching {path}")
+            status = await ctx.run(
+                ["sh", path], stdin=None, stdout=ctx.stdout, stderr=ctx.stderr, interrupt=ctx.stop
+            )
+            if status:
+                return status
+        else:
+            say(f"/docker-entrypoint.sh: Ignoring {path}")
+    return 0
+
+
+def _fill_templates(ctx: ContainerContext, say: Callable[[str], None]) -> None:
+    """Write each template, with the values of the environment, to the configuration."""
+    source = ctx.env.get("NGINX_ENVSUBST_TEMPLATE_DIR") or "/etc/nginx/templates"
+    suffix = ctx.env.get("NGINX_ENVSUBST_TEMPLATE_SUFFIX") or ".template"
+    target = ctx.env.get("NGINX_ENVSUBST_OUTPUT_DIR") or "/etc/nginx/conf.d"
+    names = re.compile(ctx.env.get("NGINX_ENVSUBST_FILTER") or "")
+    known = {name: value for name, value in ctx.env.items() if names.search(name)}
+
+    def value(match: re.Match[str]) -> str:
+        return known.get(match[1] or match[2], match[0])
+
+    for path in _templates(ctx, source, suffix):
+        output = f"{target}/{path[len(source) + 1 :].removesuffix(suffix)}"
+        say(f"{_TEMPLATES}: Running envsubst on {path} to {output}")
+        text = ctx.files.read(path).decode("utf-8", "surrogateescape")
+        try:
+            ctx.files.write(output, _VARIABLE.sub(value, text).encode("utf-8", "surrogateescape"))
+        except OSError as error:
+            ctx.print_error(f"{_TEMPLATES}: cannot create {output}: {error.strerror}")
+
+
+def _templates(ctx: ContainerContext, folder: str, suffix: str) -> list[str]:
+    if not ctx.files.is_dir(folder):
+        return []
+    found = []
+    for name in ctx.files.listdir(folder):
+        path = posixpath.join(folder, name)
+        # A mounted ConfigMap also has directories of its own, such as ..data.
+        if ctx.files.is_dir(path):
+            found += [] if name.startswith("..") else _templates(ctx, path, suffix)
+        elif name.endswith(suffix):
+            found.append(path)
+    return found

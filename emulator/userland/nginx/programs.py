@@ -1,0 +1,208 @@
+"""nginx as a container's program.
+
+Most pods run it as the image does.  What only others need is imported when they start.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import weakref
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.nginx.default_site import DefaultSite
+from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.nginx.pages import error_time, numbers_of
+from podwire.emulator.userland.workloads.httpd import HttpService
+
+if TYPE_CHECKING:
+    import asyncio
+    import ssl
+    from collections.abc import Sequence
+
+    from aiohttp import web
+
+    from podwire.emulator.userland.nginx.configured import ConfiguredSite
+    from podwire.emulator.userland.workloads.context import ContainerContext, Files, Program
+    from podwire.emulator.userland.workloads.plain_gets import PlainGet
+
+COMMAND: Final = ("nginx", "-g", "daemon off;")
+CONFIG: Final = "/etc/nginx/nginx.conf"
+LOGS: Final = "/var/log/nginx"
+ENTRYPOINT: Final = "docker-entrypoint.sh"
+# The first version whose image has an entrypoint.
+ENTRYPOINT_SINCE: Final = (1, 19)
+# The first version whose own configuration has the error log tell of starts.
+NOTICES_SINCE: Final = (1, 19, 10)
+# Containers in which the entrypoint has done its work.
+_prepared: Final[weakref.WeakSet[Files]] = weakref.WeakSet()
+
+
+class Master:
+    """A running nginx; ``nginx -s`` finds it by the container's files."""
+
+    __slots__ = ("_config", "_extra", "_service", "_site", "_version", "ctx")
+
+    running: Final[weakref.WeakKeyDictionary[Files, Master]] = weakref.WeakKeyDictionary()
+    # Set when one listens, for the command that has started it.
+    started: Final[weakref.WeakKeyDictionary[Files, asyncio.Event]] = weakref.WeakKeyDictionary()
+    # Those that ``nginx`` without "daemon off" has started.
+    daemons: Final[weakref.WeakKeyDictionary[Files, asyncio.Future[int]]] = (
+        weakref.WeakKeyDictionary()
+    )
+
+    def __init__(self, ctx: ContainerContext, version: str, config: str, extra: str) -> None:
+        self.ctx = ctx
+        self._version = version
+        self._config = config
+        self._extra = extra
+        self._site: DefaultSite | ConfiguredSite = DefaultSite(ctx, version)
+        self._service = HttpService(ctx.network, self._handle, self._error_page, plain=self._plain)
+
+    def _plain(self, request: PlainGet, client: str) -> bytes | None:
+        site = self._site
+        return site.answer_plain(request, client) if isinstance(site, DefaultSite) else None
+
+    async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        return await self._site.handle(request)
+
+    def _error_page(self, request: web.BaseRequest, status: int) -> web.StreamResponse:
+        return self._site.page(request, status)
+
+    async def load(self) -> bool:
+        """Obey the configuration as it is now; False if it has an error, then the old one stays."""
+        ctx = self.ctx
+        site: DefaultSite | ConfiguredSite
+        tls: dict[tuple[str, int], ssl.SSLContext] = {}
+        if self._config == CONFIG and not self._extra and _is_default(ctx.files):
+            site = DefaultSite(ctx, self._version)
+            addresses: Sequence[tuple[str, int]] = (("0.0.0.0", 80),)
+        else:
+            from podwire.emulator.userland.nginx.loading import load_site
+
+            found = await load_site(ctx, self._version, self._config, self._extra)
+            if found is None:
+                return False
+            site, addresses = found, found.addresses
+            tls = {each: self._tls_at(each) for each in found.secure}
+        try:
+            await self._service.listen(addresses, tls)
+        except OSError as error:
+            reason = os.strerror(error.errno or 0)
+            what = f"bind() to {error.filename} failed ({error.errno}: {reason})"
+            self._emergency(what)
+            return False
+        self._site = site
+        return True
+
+    def _tls_at(self, address: tuple[str, int]) -> ssl.SSLContext:
+        """Certificates by the names that clients ask for, as the newest configuration has them."""
+        from podwire.emulator.userland.nginx.secure import choosing_context
+
+        def choose(name: str) -> ssl.SSLContext | None:
+            site = self._site
+            return None if isinstance(site, DefaultSite) else site.certificate(address, name)
+
+        return choosing_context(choose)
+
+    def _emergency(self, what: str) -> None:
+        stamp = error_time(self.ctx.clock.time())
+        self.ctx.print_error(f"{stamp} [emerg] 1#1: {what}\nnginx: [emerg] {what}")
+
+    async def run(self) -> int:
+        """Serve until the container or ``nginx -s`` says stop."""
+        files = self.ctx.files
+        if refusal := _refusal(files):
+            self._emergency(refusal)
+            return 1
+        try:
+            if not await self.load():
+                return 1
+            self.running[files] = self
+            self._tell_start()
+            if files in self.started:
+                self.started[files].set()
+            await self.ctx.stop.wait()
+        finally:
+            if self.running.get(files) is self:
+                del self.running[files]
+            await self._service.close()
+        return 0
+
+    def _tell_start(self) -> None:
+        """Log what scripts wait for, unless the pod has an ``nginx.conf`` or log of its own."""
+        files = self.ctx.files
+        if numbers_of(self._version) < NOTICES_SINCE or files.is_dir(LOGS):
+            return
+        if self._config == CONFIG and files.read(CONFIG) == DEFAULT_FILES[CONFIG].data:
+            begin = f"{error_time(self.ctx.clock.time())} [notice] 1#1:"
+            for told in ('using the "epoll" event method', f"nginx/{self._version}"):
+                self.ctx.print_error(f"{begin} {told}")
+            self.ctx.print_error(f"{begin} start worker processes")
+
+
+def _refusal(files: Files) -> str:
+    """Why nginx cannot start in a read-only file system; empty if it can.
+
+    With /tmp, where the unprivileged image writes, it needs no other directory.
+    """
+    read_only = files.is_read_only
+    if not read_only("/tmp"):
+        return ""
+    if read_only("/var/cache/nginx"):
+        call = 'mkdir() "/var/cache/nginx/client_temp"'
+    elif read_only("/run") and read_only("/var/run"):
+        call = 'open() "/run/nginx.pid"'
+    else:
+        return ""
+    return f"{call} failed ({errno.EROFS}: {os.strerror(errno.EROFS)})"
+
+
+def _is_default(files: Files) -> bool:
+    """True if the configuration is that of the image."""
+    try:
+        return (
+            files.listdir("/etc/nginx/conf.d") == ["default.conf"]
+            and all(files.read(path) == file.data for path, file in DEFAULT_FILES.items())
+            and not files.is_dir(LOGS)
+        )
+    except OSError:
+        return False
+
+
+def container_program(version: str) -> Program:
+    """The container's program: nginx after the work of the image's entrypoint.
+
+    The entrypoint is no part of the image's command line, so that ``ps`` shows what runs; it also
+    does its work if the pod itself names nginx as the command.
+    """
+
+    async def nginx(ctx: ContainerContext) -> int:
+        argv = ctx.argv
+        if argv[0].endswith(ENTRYPOINT):
+            argv = argv[1:]
+            if argv[:1] != ("nginx",):
+                return await ctx.run(
+                    argv, stdin=ctx.stdin, stdout=ctx.stdout, stderr=ctx.stderr, interrupt=ctx.stop
+                )
+        if numbers_of(version) >= ENTRYPOINT_SINCE and ctx.files not in _prepared:
+            _prepared.add(ctx.files)
+            if _has_work(ctx.files):
+                from podwire.emulator.userland.nginx.entrypoint import prepare
+
+                if status := await prepare(ctx):
+                    return status
+            if not ctx.env.get("NGINX_ENTRYPOINT_QUIET_LOGS"):
+                ctx.print(f"/{ENTRYPOINT}: Configuration complete; ready for start up")
+        if argv == COMMAND:
+            return await Master(ctx, version, CONFIG, "").run()
+        from podwire.emulator.userland.nginx.command_line import run_command_line
+
+        return await run_command_line(ctx, argv, version)
+
+    return nginx
+
+
+def _has_work(files: Files) -> bool:
+    """True if the entrypoint would change something."""
+    return files.is_dir("/docker-entrypoint.d") or files.is_dir("/etc/nginx/templates")

@@ -1,0 +1,196 @@
+"""The command line of dig."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+import dns.exception
+import dns.rdataclass
+import dns.rdatatype
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.dns.message_text import Style
+from podwire.emulator.userland.shell.commands.dns.question import BUFFER_BYTES, Way, reverse_name
+
+# What is printed; ``+noall +answer`` leaves one of them.
+PARTS: Final = ("cmd", "comments", "question", "answer", "authority", "additional", "stats")
+_TAKE_VALUE: Final = "bcfkpqtxy"
+# Switches, by the first letters that are enough for BIND; the first that fits counts.
+_SWITCHES: Final = (
+    *PARTS, "all", "short", "search", "defname", "showsearch", "tcp", "vc", "recurse", "rdflag",
+    "edns", "time", "timeout", "tries", "retry", "bufsize", "dnssec", "do", "cdflag", "ignore",
+    "identify", "multiline", "ttlid", "ttlunits", "class", "domain", "ndots", "qr",
+)  # fmt: skip
+# Without a visible effect here.
+_ACCEPTED: Final = (
+    "aaflag", "aaonly", "adflag", "badcookie", "besteffort", "coflag", "cookie", "crypto",
+    "ednsflags", "ednsnegotiation", "ednsopt", "expandaaaa", "expire", "fail", "idnin", "idnout",
+    "keepalive", "keepopen", "nsid", "onesoa", "opcode", "padding", "qid", "raflag", "rrcomments",
+    "showbadcookie", "split", "subnet", "tcflag", "unknownformat", "zflag",
+)  # fmt: skip
+_NOT_EMULATED: Final = (
+    "dns64prefix", "header-only", "https", "http-plain", "nssearch", "tls", "trace", "yaml",
+)  # fmt: skip
+
+
+class NotEmulatedError(UsageError):
+    """dig knows the option, the emulator does not."""
+
+
+@dataclass(slots=True)
+class Options:
+    """One question and how it is asked and printed."""
+
+    name: str = ""
+    type: int = 0
+    servers: tuple[str, ...] = ()
+    short: bool = False
+    search: bool = False
+    identify: bool = False
+    microseconds: bool = False
+    # Print the question before it is sent.
+    shows_query: bool = False
+    domain: str = ""
+    ndots: int | None = None
+    show: set[str] = field(default_factory=lambda: set(PARTS))
+    style: Style = field(default_factory=Style)
+    way: Way = field(default_factory=lambda: Way(()))
+    # Lines about words that count for nothing.
+    warnings: list[str] = field(default_factory=list)
+
+    def about(self, name: str, rdtype: int = 0) -> Options:
+        """A question with these options, which can be changed for it alone."""
+        return replace(
+            self,
+            name=name,
+            type=rdtype or self.type,
+            show=set(self.show),
+            style=replace(self.style),
+            way=replace(self.way),
+        )
+
+
+def parse(words: list[str]) -> list[Options]:
+    """The questions of a command line; raises UsageError with the option that is wrong."""
+    common, found = Options(), list[Options]()
+    rest = list(words)
+    while rest:
+        word = rest.pop(0)
+        current = found[-1] if found else common
+        if word.startswith("+"):
+            _switch(current, word)
+        elif word.startswith("@"):
+            current.servers = (word[1:],)
+        elif word.startswith("-") and len(word) > 1:
+            letter = word[1]
+            value = word[2:] or (rest.pop(0) if rest and letter in _TAKE_VALUE else "")
+            match letter:
+                case "p" if value.isdigit():
+                    common.way.port = int(value)
+                case "x" if reverse_name(value):
+                    found.append(common.about(reverse_name(value), dns.rdatatype.PTR))
+                case "q" if value:
+                    found.append(common.about(value))
+                case "t" if type_of(value):
+                    current.type = type_of(value)
+                case "t":
+                    common.warnings.append(f";; Warning, ignoring invalid type {value}")
+                case "c" if class_of(value):
+                    current.way.rdclass = class_of(value)
+                case "c":
+                    common.warnings.append(f";; Warning, ignoring invalid class {value}")
+                case "u":
+                    common.microseconds = True
+                case "4" | "b" | "r" | "m":
+                    pass
+                case "f" | "k" | "y" | "6":
+                    raise NotEmulatedError(f"-{letter}")
+                case _:
+                    raise UsageError(word)
+        elif type_of(word) and "." not in word:
+            current.type = type_of(word)
+        elif class_of(word) and "." not in word:
+            current.way.rdclass = class_of(word)
+        else:
+            found.append(common.about(word))
+    if not found:
+        found.append(common.about(".", common.type or dns.rdatatype.NS))
+    return found
+
+
+def type_of(word: str) -> int:
+    """The number of a type of records, 0 for other words."""
+    try:
+        return int(dns.rdatatype.from_text(word.upper()))
+    except (dns.exception.DNSException, ValueError):
+        return 0
+
+
+def class_of(word: str) -> int:
+    """The number of a class, 0 for other words."""
+    try:
+        return int(dns.rdataclass.from_text(word.upper()))
+    except (dns.exception.DNSException, ValueError):
+        return 0
+
+
+def _switch(options: Options, text: str) -> None:
+    """``+short``, ``+notcp``, ``+time=2``; UsageError for an unknown one."""
+    name, _, value = text[1:].partition("=")
+    on = not name.startswith("no")
+    plain = name if on else name[2:]
+    known = (*_SWITCHES, *_ACCEPTED, *_NOT_EMULATED)
+    switch = next((each for each in known if plain and each.startswith(plain)), "")
+    style, way = options.style, options.way
+    number = int(value) if value.isdigit() and len(value) < 6 else None
+    match switch:
+        case "all":
+            options.show = set(PARTS) if on else set()
+        case _ if switch in PARTS:
+            (options.show.add if on else options.show.discard)(switch)
+        case "short":
+            options.short = on
+        case "search" | "defname" | "showsearch":
+            options.search = on
+        case "domain" if value:
+            options.domain, options.search = value, True
+        case "ndots" if number is not None:
+            options.ndots = number
+        case "identify":
+            options.identify = on
+        case "qr":
+            options.shows_query = on
+        case "tcp" | "vc":
+            way.tcp = on
+        case "ignore":
+            way.ignore = on
+        case "recurse" | "rdflag":
+            way.recurse = on
+        case "cdflag":
+            way.checking_disabled = on
+        case "dnssec" | "do":
+            way.dnssec_ok = on
+            way.buffer_size = way.buffer_size or BUFFER_BYTES
+        case "edns":
+            way.buffer_size = BUFFER_BYTES if on else None
+        case "bufsize":
+            way.buffer_size = BUFFER_BYTES if number is None else number
+        case "time" | "timeout" if number is not None:
+            way.timeout_s = float(max(number, 1))
+        case "tries" if number is not None:
+            way.tries = max(number, 1)
+        case "retry" if number is not None:
+            way.tries = number + 1
+        case "multiline":
+            style.multiline = on
+        case "ttlid":
+            style.has_ttl = on
+        case "ttlunits":
+            style.ttl_units = style.has_ttl = on
+        case "class":
+            style.has_class = on
+        case _ if switch in _NOT_EMULATED:
+            raise NotEmulatedError(text)
+        case _ if switch not in _ACCEPTED:
+            raise UsageError(text)

@@ -1,0 +1,79 @@
+"""getent, of glibc: names and addresses as programs get them."""
+
+from __future__ import annotations
+
+import socket
+from typing import Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.names import parse_hosts
+
+USAGE: Final = "Usage: getent [OPTION...] database [key ...]\n"
+HINT: Final = "Try `getent --help' or `getent --usage' for more information.\n"
+EXIT_NOT_FOUND: Final = 2
+_FILES: Final = {"passwd": "/etc/passwd", "group": "/etc/group"}
+
+
+async def getent(ctx: ShellContext, argv: list[str]) -> int:
+    """Databases: hosts, ahosts, ahostsv4, passwd, group."""
+    if len(argv) < 2:
+        ctx.err(f"getent: wrong number of arguments\n{HINT}")
+        return 1
+    database, keys = argv[1], argv[2:]
+    if database in _FILES:
+        return _from_file(ctx, _FILES[database], keys)
+    if database not in ("hosts", "ahosts", "ahostsv4"):
+        ctx.err(f"Unknown database: {database}\n{HINT}")
+        return 1
+    status = 0
+    for key in keys:
+        try:
+            name, addresses = await look_up(ctx, key)
+        except (socket.gaierror, OSError):
+            status = EXIT_NOT_FOUND
+            continue
+        if database == "hosts":
+            ctx.out("".join(f"{address:<15} {name}\n" for address in addresses))
+            continue
+        for address in addresses:
+            kinds = (f"STREAM {name}", "DGRAM  ", "RAW    ")
+            ctx.out("".join(f"{address:<15} {kind}\n" for kind in kinds))
+            name = ""
+    return status
+
+
+async def look_up(ctx: ShellContext, key: str) -> tuple[str, list[str]]:
+    """The canonical name and the addresses, as programs get them; raises socket.gaierror."""
+    from podwire.emulator.userland.dns.asking import find, name_of
+
+    def read(path: str) -> str:
+        try:
+            return ctx.files.read(path).decode("utf-8", "replace")
+        except OSError:
+            return ""
+
+    hosts = parse_hosts(read("/etc/hosts"))
+    config = read("/etc/resolv.conf")
+    try:
+        address = format_ip(parse_ip(key))
+    except UsageError:
+        if key.lower() in hosts:
+            return key, [hosts[key.lower()]]
+        return await find(ctx.network, key, config, "glibc", ctx.rng)
+    named = next((name for name, ip in hosts.items() if ip == address), "")
+    return named or await name_of(ctx.network, address, config, ctx.rng), [address]
+
+
+def _from_file(ctx: ShellContext, path: str, keys: list[str]) -> int:
+    try:
+        lines = ctx.files.read(path).decode("utf-8", "replace").splitlines()
+    except OSError:
+        lines = []
+    found = [line for line in lines if not keys or {*line.split(":")[:3:2]} & {*keys}]
+    ctx.out("".join(f"{line}\n" for line in found))
+    return 0 if found else EXIT_NOT_FOUND
+
+
+COMMAND: Final = Command(getent, usage=USAGE, interruptible=True)

@@ -1,0 +1,230 @@
+"""host, of BIND 9.18."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import dns.rdatatype
+from dns.rdatatype import AAAA, ANY, CNAME, MX, NS, PTR, SOA, SRV, TXT, A
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.dns.dig_options import class_of, type_of
+from podwire.emulator.userland.shell.commands.dns.message_text import (
+    PLAIN,
+    header,
+    records,
+    sections,
+)
+from podwire.emulator.userland.shell.commands.dns.question import (
+    NoAnswerError,
+    Way,
+    ask_one,
+    candidates,
+    config_of,
+    reverse_name,
+    server_address,
+)
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.names import ResolveError
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.commands.dns.question import Answer
+
+VERSION: Final = "9.18.49"
+_TAKE_VALUE: Final = "tcpWRNm"
+_FOR_EVER_S: Final = 86400.0
+USAGE: Final = """\
+Usage: host [-aCdilrTvVw] [-c class] [-N ndots] [-t type] [-W time]
+            [-R number] [-m flag] [-p port] hostname [server]
+"""
+_WORDS: Final = {
+    A: "has address",
+    AAAA: "has IPv6 address",
+    CNAME: "is an alias for",
+    MX: "mail is handled by",
+    NS: "name server",
+    PTR: "domain name pointer",
+    SOA: "has SOA record",
+    SRV: "has SRV record",
+    TXT: "descriptive text",
+}
+
+
+class _Asked(NamedTuple):
+    """The words of the command line."""
+
+    way: Way
+    kind: int
+    verbose: bool
+    ndots: int | None
+    positional: list[str]
+
+
+def _parse(argv: list[str]) -> _Asked:
+    """Raises UsageError for a type or class that is none, ValueError for any other wrong word."""
+    way, kind, verbose, ndots = Way((), timeout_s=5.0, tries=2, buffer_size=None), 0, False, None
+    positional: list[str] = []
+    words = argv[1:]
+    while words:
+        word = words.pop(0)
+        if not word.startswith("-") or word == "-":
+            positional.append(word)
+            continue
+        letters = word[1:]
+        while letters:
+            letter, letters = letters[0], letters[1:]
+            if letter in _TAKE_VALUE:
+                if not (value := letters or (words.pop(0) if words else "")):
+                    raise ValueError(word)
+                letters = ""
+            match letter:
+                case "t":
+                    kind = type_of(value)
+                    if not kind:
+                        raise UsageError(f"invalid type: {value}\n")
+                case "c":
+                    way.rdclass = class_of(value)
+                    if not way.rdclass:
+                        raise UsageError(f"invalid class: {value}")
+                case "p":
+                    way.port = int(value)
+                case "W":
+                    way.timeout_s = float(max(int(value), 1))
+                case "R":
+                    way.tries = max(int(value), 1) + 1
+                case "N":
+                    ndots = int(value)
+                case "a" | "A":
+                    verbose, kind = True, int(ANY)
+                case "v" | "d":
+                    verbose = True
+                case "r":
+                    way.recurse = False
+                case "T":
+                    way.tcp = True
+                case "w":
+                    way.timeout_s = _FOR_EVER_S
+                case "4" | "s" | "U" | "m":
+                    pass
+                case "C" | "l" | "i" | "6":
+                    raise UsageError(f"-{letter} is not emulated")
+                case _:
+                    raise ValueError(word)
+    return _Asked(way, kind, verbose, ndots, positional)
+
+
+async def host(ctx: ShellContext, argv: list[str]) -> int:
+    """Print what a name or address stands for, one record a line."""
+    if argv[1:] == ["-V"]:
+        ctx.err(f"host {VERSION}\n")
+        return 0
+    try:
+        asked = _parse(argv)
+    except UsageError as error:
+        ctx.err(f"host: {error}\n")
+        return 2
+    except ValueError:
+        asked = _Asked(Way(()), 0, False, None, [])
+    if not asked.positional:
+        ctx.err(USAGE)
+        return 1
+    config = config_of(ctx)
+    way = asked.way
+    name, *servers = asked.positional
+    way.servers = config.nameservers or ("127.0.0.1",)
+    greeting = ""
+    if servers:
+        try:
+            way.servers = (await server_address(ctx, servers[0]),)
+        except ResolveError:
+            ctx.err(f"host: couldn't get address for '{servers[0]}': not found\n")
+            return 1
+        greeting = (
+            f"Using domain server:\nName: {servers[0]}\n"
+            f"Address: {way.servers[0]}#{way.port}\nAliases: \n\n"
+        )
+    if asked.ndots is not None:
+        config = replace(config, ndots=asked.ndots)
+    reverse = reverse_name(name)
+    names = [reverse] if reverse else candidates(name, config)
+    try:
+        return await _print(ctx, asked, name, names, greeting)
+    except UsageError as error:
+        ctx.err(f"host: {error}\n")
+    except NoAnswerError as error:
+        ctx.out(f"{error}\n;; no servers could be reached\n")
+    return 1
+
+
+async def _print(
+    ctx: ShellContext, asked: _Asked, name: str, names: list[str], greeting: str
+) -> int:
+    reverse = reverse_name(name)
+    kinds = [asked.kind] if asked.kind else [int(PTR)] if reverse else [int(A), int(AAAA), int(MX)]
+
+    async def ask(complete: str, kind: int) -> Answer:
+        nonlocal greeting
+        if asked.verbose:
+            ctx.out(f'Trying "{complete.rstrip(".")}"\n')
+        answer = await ask_one(ctx, asked.way, complete, kind)
+        ctx.out(greeting)
+        greeting = ""
+        if asked.verbose and answer.rcode == "NOERROR":
+            ctx.out(_verbose(answer))
+        return answer
+
+    answer: Answer | None = None
+    found = ""
+    for found in names:
+        answer = await ask(found, kinds[0])
+        if answer.ends_search:
+            break
+    assert answer is not None
+    if answer.rcode != "NOERROR":
+        number = int(answer.message.rcode())
+        shown = found.rstrip(".") if answer.ends_search else reverse or name
+        ctx.out(f"Host {shown} not found: {number}({answer.rcode})\n")
+        if asked.verbose:
+            ctx.out(_received(answer))
+        return 1
+    answers = [answer, *[await ask(found, kind) for kind in kinds[1:]]]
+    if asked.verbose:
+        return 0
+    lines = list(dict.fromkeys(line for answer in answers for line in _lines(answer)))
+    if not lines and len(kinds) == 1:
+        kind = dns.rdatatype.to_text(dns.rdatatype.RdataType(kinds[0]))
+        lines = [f"{found.rstrip('.')} has no {kind} record"]
+    ctx.out("".join(f"{line}\n" for line in lines))
+    return 0
+
+
+def _lines(answer: Answer) -> list[str]:
+    return [
+        f"{str(rrset.name).rstrip('.')} {_WORDS.get(rrset.rdtype, 'has record')} {data}"
+        for rrset in answer.message.answer
+        for data in rrset
+    ]
+
+
+def _verbose(answer: Answer) -> str:
+    """The whole message, as dig prints it."""
+    lines = [*header(answer.message), "", ";; QUESTION SECTION:"]
+    lines += [*map(PLAIN.question, answer.message.question), ""]
+    for part, section in sections(answer.message):
+        if section:
+            lines += [f";; {part.upper()} SECTION:", *records(section), ""]
+    return "".join(f"{line}\n" for line in lines) + _received(answer)
+
+
+def _received(answer: Answer) -> str:
+    took = int(answer.took_s * 1000)
+    return f"Received {answer.size} bytes from {answer.server}#{answer.port} in {took} ms\n"
+
+
+COMMAND: Final = Command(
+    host,
+    usage=USAGE,
+    in_images=("netshoot", "network-multitool", "agnhost", "dnsutils"),
+    interruptible=True,
+)

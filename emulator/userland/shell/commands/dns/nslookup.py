@@ -1,0 +1,237 @@
+"""nslookup, of BIND 9.18 and of busybox."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import dns.flags
+from dns.rdatatype import AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT, A
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.dns.dig_options import class_of, type_of
+from podwire.emulator.userland.shell.commands.dns.question import (
+    NoAnswerError,
+    Way,
+    ask_one,
+    candidates,
+    config_of,
+    reverse_name,
+    server_address,
+)
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.names import ResolveError
+
+if TYPE_CHECKING:
+    from dns.rrset import RRset
+
+    from podwire.emulator.userland.shell.commands.dns.question import Answer
+
+BUSYBOX_USAGE: Final = """\
+BusyBox v1.36.1 (2024-06-10 07:11:47 UTC) multi-call binary.
+
+Usage: nslookup [-type=QUERY_TYPE] [-debug] HOST [DNS_SERVER]
+
+Query DNS about HOST
+
+QUERY_TYPE: soa,ns,a,aaaa,cname,mx,txt,ptr,srv,any
+"""
+USAGE: Final = "Usage: nslookup [-option] [name | -] [server]\n"
+_WORDS: Final = {
+    CNAME: "canonical name =",
+    MX: "mail exchanger =",
+    NS: "nameserver =",
+    PTR: "name =",
+    SOA: "origin =",
+    SRV: "service =",
+    TXT: "text =",
+}
+
+
+class _WrongOptionError(UsageError):
+    """Busybox ends with it; BIND's nslookup goes on without the option."""
+
+
+def _set(way: Way, word: str) -> int:
+    """Take an option; the type of records that it asks for, or 0."""
+    name, _, value = word.lstrip("-").partition("=")
+    number = int(value) if value.isdigit() and len(value) < 6 else None
+    match name:
+        case "type" | "t" | "querytype" | "q" | "query" | "ty":
+            if not (kind := type_of(value)):
+                raise _WrongOptionError(f"unknown query type: {value}")
+            return kind
+        case "class" | "cl":
+            if not (rdclass := class_of(value)):
+                raise _WrongOptionError(f"unknown query class: {value}")
+            way.rdclass = rdclass
+        case "port" | "po" if number is not None:
+            way.port = number
+        case "timeout" | "t" if number is not None:
+            way.timeout_s = float(max(number, 1))
+        case "retry" | "ret" if number is not None:
+            way.tries = number + 1
+        case "vc" | "novc":
+            way.tcp = name == "vc"
+        case "recurse" | "norecurse" | "rec" | "norec":
+            way.recurse = not name.startswith("no")
+        case "debug" | "nodebug" | "d2" | "nod2" | "search" | "nosearch" | "fail" | "nofail":
+            pass
+        case _:
+            raise _WrongOptionError(f"*** Invalid option: {name}")
+    return 0
+
+
+async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
+    """Print the addresses of a name, or the name of an address."""
+    busybox = ctx.style == "busybox" and not _has_bind(ctx)
+    way, kind = Way((), buffer_size=None), 0
+    positional = []
+    for word in argv[1:]:
+        if not word.startswith("-") or word == "-":
+            positional.append(word)
+            continue
+        try:
+            kind = _set(way, word) or kind
+        except _WrongOptionError as error:
+            if busybox:
+                ctx.err(BUSYBOX_USAGE)
+                return 1
+            ctx.out(f"{error}\n")
+    if not positional:
+        ctx.err(BUSYBOX_USAGE if busybox else USAGE)
+        return 1
+    server = positional[1] if len(positional) > 1 else ""
+    host, _, port = server.partition(":")
+    if port.isdigit():
+        way.port = int(port)
+    try:
+        given = (await server_address(ctx, host),) if host else ()
+    except ResolveError:
+        ctx.err(f"nslookup: couldn't get address for '{host}': not found\n")
+        return 1
+    way.servers = given or config_of(ctx).nameservers or ("127.0.0.1",)
+    try:
+        if busybox:
+            return await _busybox(ctx, way, positional[0], kind, server)
+        return await _bind(ctx, way, positional[0], kind, given=bool(given))
+    except UsageError as error:
+        ctx.err(f"nslookup: {error}\n")
+        return 1
+
+
+def _has_bind(ctx: ShellContext) -> bool:
+    """Whether the image has BIND's tools beside busybox's."""
+    return ctx.commands.find("dig") is not None
+
+
+async def _bind(ctx: ShellContext, way: Way, name: str, kind: int, *, given: bool) -> int:
+    """BIND's way: the search list as in glibc, and one answer."""
+    reverse = reverse_name(name)
+    kinds = [kind] if kind else [int(PTR)] if reverse else [int(A), int(AAAA)]
+    names = [reverse] if reverse else candidates(name, config_of(ctx))
+    answer: Answer | None = None
+    complete = ""
+    for complete in names:
+        try:
+            answer = await ask_one(ctx, way, complete, kinds[0])
+        except NoAnswerError as error:
+            ctx.out(f"{error}\n;; no servers could be reached\n\n")
+            return 1
+        _note(ctx, answer, given=given)
+        if answer.ends_search:
+            break
+    assert answer is not None
+    # For an address alone, the name is the whole output.
+    is_plain = bool(reverse) and not kind
+    is_final = bool(answer.message.flags & dns.flags.AA)
+    if not is_plain:
+        ctx.out(f"Server:\t\t{answer.server}\nAddress:\t{answer.server}#{way.port}\n\n")
+    if answer.rcode != "NOERROR":
+        asked = complete if answer.ends_search else reverse or name
+        ctx.out(f"** server can't find {asked.rstrip('.')}: {answer.rcode}\n\n")
+        return 1
+    if not is_final and not is_plain:
+        ctx.out("Non-authoritative answer:\n")
+    lines = _lines(answer.message.answer, dots=True)
+    found = bool(lines)
+    for other in kinds[1:]:
+        ctx.out("".join(lines))
+        answer = await ask_one(ctx, way, complete, other)
+        _note(ctx, answer, given=given)
+        lines = _lines([each for each in answer.message.answer if each.rdtype != CNAME], dots=True)
+        found |= bool(lines)
+    if not found and not is_plain:
+        lines = [f"*** Can't find {name}: No answer\n"]
+    if not is_final and kinds[0] not in (A, AAAA):
+        lines.append("\nAuthoritative answers can be found from:\n")
+    ctx.out("".join(lines) + "\n")
+    return 0
+
+
+def _note(ctx: ShellContext, answer: Answer, *, given: bool) -> None:
+    if answer.retried:
+        ctx.out(";; Truncated, retrying in TCP mode.\n")
+    if not given and not answer.message.flags & dns.flags.RA:
+        ctx.out(f";; Got recursion not available from {answer.server}\n")
+
+
+async def _busybox(ctx: ShellContext, way: Way, name: str, kind: int, server: str) -> int:
+    """Busybox's way: every name of the search list is asked for, and every answer printed."""
+    reverse = reverse_name(name)
+    kinds = [kind] if kind else [int(PTR)] if reverse else [int(A), int(AAAA)]
+    # It reads resolv.conf only if no server is given.
+    search = () if server else config_of(ctx).search
+    names = [reverse or name]
+    if not reverse and "." not in name and search:
+        names = [f"{name}.{domain}" for domain in search]
+    shown = server or way.servers[0]
+    address = shown if ":" in shown else f"{shown}:{way.port}"
+    answers: list[tuple[str, Answer]] = []
+    for each in kinds:
+        for complete in names:
+            try:
+                answers.append((complete, await ask_one(ctx, way, complete, each)))
+            except NoAnswerError:
+                ctx.out(";; connection timed out; no servers could be reached\n\n")
+                return 1
+    ctx.out(f"Server:\t\t{shown}\nAddress:\t{address}\n\n")
+    status = 0
+    for complete, answer in answers:
+        if answer.rcode == "NOERROR":
+            ctx.out("".join(_lines(answer.message.answer, dots=False)) + "\n")
+        else:
+            status = 1
+            ctx.out(f"** server can't find {complete.rstrip('.')}: {answer.rcode}\n\n")
+    return status
+
+
+def _lines(section: list[RRset], *, dots: bool) -> list[str]:
+    """Busybox leaves the dot at the end of names out."""
+    lines = []
+    for rrset in section:
+        name = str(rrset.name).rstrip(".")
+        for data in rrset:
+            text = str(data) if dots else str(data).rstrip(".")
+            if rrset.rdtype == SOA and dots:
+                lines.append(f"{name}\n{_soa(text)}")
+            elif rrset.rdtype in (A, AAAA):
+                lines.append(f"Name:\t{name}\nAddress: {text}\n")
+            else:
+                lines.append(f"{name}\t{_WORDS.get(rrset.rdtype, 'rdata =')} {text}\n")
+    return lines
+
+
+def _soa(text: str) -> str:
+    """The fields of an SOA record, as BIND's nslookup prints them."""
+    names = ("origin", "mail addr", "serial", "refresh", "retry", "expire", "minimum")
+    fields = zip(names, text.split(), strict=True)
+    return "".join(f"\t{name} = {value.rstrip('.')}\n" for name, value in fields)
+
+
+COMMAND: Final = Command(
+    nslookup,
+    usage=USAGE,
+    busybox_usage=BUSYBOX_USAGE,
+    in_images=("busybox", "network-multitool", "dnsutils"),
+    interruptible=True,
+)

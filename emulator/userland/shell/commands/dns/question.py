@@ -1,0 +1,176 @@
+"""Questions as dig, host and nslookup ask them."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import dns.exception
+import dns.flags
+import dns.message
+import dns.name
+import dns.rcode
+import dns.rdataclass
+import dns.rdatatype
+import dns.reversename
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
+from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.shell.context import os_error_text
+from podwire.emulator.userland.shell.names import resolve
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.dns.core.resolv_conf import ResolvConf
+    from podwire.emulator.userland.shell.context import ShellContext
+
+PORT: Final = 53
+# BIND's tools: the buffer they announce, their time limit, and the attempts.
+BUFFER_BYTES: Final = 1232
+TIMEOUT_S: Final = 5.0
+TRIES: Final = 3
+
+
+class NoAnswerError(PodwireError):
+    """No server answered; each line says why one did not."""
+
+
+class Answer(NamedTuple):
+    """A reply, who gave it, and how."""
+
+    message: dns.message.Message
+    server: str
+    port: int
+    tcp: bool
+    took_s: float
+    size: int
+    # An answer by UDP was cut off.
+    retried: bool = False
+
+    @property
+    def rcode(self) -> str:
+        return dns.rcode.to_text(self.message.rcode())
+
+    @property
+    def ends_search(self) -> bool:
+        """Whether the names left of the search list are not asked for."""
+        return self.message.rcode() != dns.rcode.NXDOMAIN
+
+
+@dataclass(slots=True)
+class Way:
+    """How to ask: the servers, and the options of the command line."""
+
+    servers: tuple[str, ...]
+    port: int = PORT
+    tcp: bool = False
+    timeout_s: float = TIMEOUT_S
+    tries: int = TRIES
+    # None: without EDNS.
+    buffer_size: int | None = BUFFER_BYTES
+    recurse: bool = True
+    rdclass: int = int(dns.rdataclass.IN)
+    dnssec_ok: bool = False
+    checking_disabled: bool = False
+    # Take an answer that is too long for UDP as it is.
+    ignore: bool = False
+
+
+def config_of(ctx: ShellContext) -> ResolvConf:
+    """The settings of /etc/resolv.conf."""
+    try:
+        return parse_resolv_conf(ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace"))
+    except OSError:
+        return parse_resolv_conf("")
+
+
+async def server_address(ctx: ShellContext, name: str) -> str:
+    """The address of a server on the command line; raises ResolveError."""
+    return await resolve(ctx, name)
+
+
+def candidates(name: str, config: ResolvConf) -> list[str]:
+    """The complete names to try: BIND's tools search like glibc."""
+    if name.endswith("."):
+        return [name]
+    searched = [f"{name}.{domain}." for domain in config.search]
+    if name.count(".") >= config.ndots:
+        return [f"{name}.", *searched]
+    return [*searched, f"{name}."]
+
+
+def reverse_name(text: str) -> str:
+    """``5.0.96.10.in-addr.arpa.`` for an address, "" for other text."""
+    try:
+        return str(dns.reversename.from_address(format_ip(parse_ip(text))))
+    except UsageError:
+        return ""
+
+
+async def ask_one(ctx: ShellContext, way: Way, name: str, rdtype: int) -> Answer:
+    """Ask the servers in turn until one answers; raises NoAnswerError, or UsageError for a name."""
+    message = query(ctx, way, name, rdtype)
+    wire, tcp, retried = message.to_wire(), way.tcp or rdtype == dns.rdatatype.ANY, False
+    problems = []
+    for turn in range(way.tries * len(way.servers)):
+        server = way.servers[turn % len(way.servers)]
+        began = ctx.clock.monotonic()
+        try:
+            data = await _exchange(ctx, way, server, wire, tcp=tcp)
+            reply = _parsed(data)
+            if reply.flags & dns.flags.TC and not tcp and not way.ignore:
+                tcp = retried = True
+                data = await _exchange(ctx, way, server, wire, tcp=True)
+                reply = _parsed(data)
+        except (OSError, dns.exception.DNSException) as error:
+            problems.append(f";; communications error to {server}#{way.port}: {_reason(error)}")
+            continue
+        took = ctx.clock.monotonic() - began
+        return Answer(reply, server, way.port, tcp, took, len(data), retried)
+    raise NoAnswerError("\n".join(problems))
+
+
+def query(ctx: ShellContext, way: Way, name: str, rdtype: int) -> dns.message.Message:
+    """The message that asks; raises UsageError for a name."""
+    try:
+        message = dns.message.make_query(
+            name,
+            dns.rdatatype.RdataType(rdtype),
+            dns.rdataclass.RdataClass(way.rdclass),
+            id=ctx.rng.getrandbits(16),
+        )
+    except dns.exception.DNSException as error:
+        raise UsageError(f"'{name.rstrip('.')}' is not a legal name ({_why(error)})") from None
+    if not way.recurse:
+        message.flags &= ~dns.flags.RD
+    if way.checking_disabled:
+        message.flags |= dns.flags.CD
+    if way.buffer_size is not None:
+        flags = dns.flags.DO if way.dnssec_ok else 0
+        message.use_edns(0, flags, payload=way.buffer_size)
+    return message
+
+
+async def _exchange(ctx: ShellContext, way: Way, server: str, wire: bytes, *, tcp: bool) -> bytes:
+    (data,) = await ask(ctx.network, (server, way.port), [wire], tcp=tcp, timeout_s=way.timeout_s)
+    return data
+
+
+def _parsed(data: bytes) -> dns.message.Message:
+    return dns.message.from_wire(data, ignore_trailing=True, raise_on_truncation=False)
+
+
+def _reason(error: Exception) -> str:
+    if isinstance(error, asyncio.TimeoutError):
+        return "timed out"
+    if isinstance(error, OSError):
+        return os_error_text(error).lower()
+    return "invalid response"
+
+
+def _why(error: dns.exception.DNSException) -> str:
+    if isinstance(error, dns.name.LabelTooLong):
+        return "label too long"
+    return "empty label" if isinstance(error, dns.name.EmptyLabel) else "ran out of space"

@@ -1,0 +1,88 @@
+"""gzip, gunzip and zcat."""
+
+from __future__ import annotations
+
+import zlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.input import PART_BYTES, file_parts, read_input
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+
+# zlib's number for gzip's format, and how such data begins.
+FORMAT: Final = 31
+MAGIC: Final = b"\x1f\x8b"
+_FLAGS: Final = frozenset("cdfknqt123456789")
+
+
+async def repacked(parts: AsyncIterator[bytes], *, unpacks: bool) -> AsyncIterator[bytes]:
+    """The data packed or unpacked; UsageError if it is not in gzip's format."""
+    if not unpacks:
+        packer = zlib.compressobj(wbits=FORMAT)
+        async for data in parts:
+            yield packer.compress(data)
+        yield packer.flush()
+        return
+    unpacker = zlib.decompressobj(wbits=FORMAT)
+    try:
+        async for packed in parts:
+            # A little can become a thousand times as much.
+            yield unpacker.decompress(packed, PART_BYTES)
+            while unpacker.unconsumed_tail:
+                yield unpacker.decompress(unpacker.unconsumed_tail, PART_BYTES)
+    except zlib.error:
+        raise UsageError("invalid magic") from None
+    if not unpacker.eof:
+        raise UsageError("unexpected end of file")
+
+
+async def gzip(ctx: ShellContext, argv: list[str]) -> int:
+    """Pack or unpack files in place, or standard input to standard output."""
+    letters = "".join(word[1:] for word in argv[1:] if word.startswith("-") and word != "-")
+    if not {*letters} <= _FLAGS:
+        raise UsageError(f"unrecognized option: {min({*letters} - _FLAGS)}")
+    names = [word for word in argv[1:] if not word.startswith("-") or word == "-"]
+    unpacks = argv[0] in ("gunzip", "zcat") or "d" in letters
+    shows = argv[0] == "zcat" or "c" in letters
+    status = 0
+    for name in names or ["-"]:
+        try:
+            await _one(ctx, name, unpacks=unpacks, shows=shows, keeps="k" in letters)
+        except BrokenPipeError:
+            raise
+        except (OSError, UsageError) as error:
+            text = os_error_text(error) if isinstance(error, OSError) else str(error)
+            ctx.err(f"{argv[0]}: {name}: {text}\n" if name != "-" else f"{argv[0]}: {text}\n")
+            status = 1
+    return status
+
+
+async def _one(ctx: ShellContext, name: str, *, unpacks: bool, shows: bool, keeps: bool) -> None:
+    write: Callable[[bytes], None] = ctx.stdout.write
+    if name == "-":
+        parts = read_input(ctx, (), "gzip")
+    else:
+        parts = file_parts(ctx, name)
+        if not shows:
+            if name.endswith(".gz") != unpacks:
+                raise UsageError(
+                    "unknown suffix - ignored" if unpacks else "already has .gz suffix"
+                )
+            target = ctx.path(name.removesuffix(".gz") if unpacks else f"{name}.gz")
+
+            def write(data: bytes) -> None:
+                ctx.files.write(target, data, append=True)
+
+            ctx.files.write(target, b"")
+    async for data in repacked(parts, unpacks=unpacks):
+        write(data)
+        if name == "-" or shows:
+            await ctx.stdout.drain()
+    if name != "-" and not (shows or keeps):
+        ctx.files.remove(ctx.path(name))
+
+
+COMMAND: Final = Command(gzip, usage="gzip [-cdk] [FILE]...")

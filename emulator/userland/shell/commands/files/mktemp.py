@@ -1,0 +1,53 @@
+"""mktemp."""
+
+from __future__ import annotations
+
+import posixpath
+import string
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.input import split_options
+
+_LETTERS: Final = string.ascii_letters + string.digits
+
+
+async def mktemp(ctx: ShellContext, argv: list[str]) -> int:
+    """Create a file, or with -d a directory, with a new name, and print it."""
+    template, directory, is_dir, only_name = "", "", False, False
+    for letter, value in split_options(argv, "p"):
+        match letter:
+            case "":
+                template = value
+            case "p":
+                directory = value
+            case "d":
+                is_dir = True
+            case "u":
+                only_name = True
+            case "t":
+                directory = "/tmp"
+    if not template:
+        template, directory = "tmp.XXXXXX", directory or ctx.env.get("TMPDIR", "/tmp")
+    stem = template.rstrip("X")
+    if len(template) - len(stem) < 3:
+        ctx.err(f"mktemp: too few X's in template '{template}'\n")
+        return 1
+    while True:
+        name = stem + "".join(ctx.rng.choices(_LETTERS, k=len(template) - len(stem)))
+        path = posixpath.join(directory, name)
+        if not ctx.files.exists(ctx.path(path)):
+            break
+    try:
+        if is_dir:
+            ctx.files.make_dir(ctx.path(path))
+        elif not only_name:
+            ctx.files.write(ctx.path(path), b"")
+    except OSError as error:
+        ctx.err(f"mktemp: {path}: {os_error_text(error)}\n")
+        return 1
+    ctx.out(f"{path}\n")
+    return 0
+
+
+COMMAND: Final = Command(mktemp, usage="mktemp [-du] [-p DIRECTORY] [TEMPLATE]")

@@ -1,0 +1,106 @@
+"""stat and du."""
+
+from __future__ import annotations
+
+import datetime
+import posixpath
+import re
+from typing import Final
+
+from podwire.emulator.userland.shell.commands.files.common import mode_text
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.input import split_options
+from podwire.emulator.userland.shell.users import names
+
+BLOCK: Final = 4096
+
+
+async def stat(ctx: ShellContext, argv: list[str]) -> int:
+    """Describe files, or with ``du`` say what they take."""
+    options, names = dict[str, str](), list[str]()
+    for letter, value in split_options(argv, "c" if argv[0] == "stat" else "d"):
+        if letter:
+            options[letter] = value
+        else:
+            names.append(value)
+    status = 0
+    for name in names or ([] if argv[0] == "stat" else ["."]):
+        path = ctx.path(name)
+        if not ctx.files.exists(path):
+            text = "cannot stat" if argv[0] == "stat" else "cannot access"
+            ctx.err(f"{argv[0]}: {text} '{name}': No such file or directory\n")
+            status = 1
+        elif argv[0] == "du":
+            _print_use(ctx, name, options)
+        elif "c" in options:
+            fields = re.split(r"%([a-zA-Z%])", options["c"])
+            fields[1::2] = [_field(ctx, name, letter) for letter in fields[1::2]]
+            ctx.out("".join(fields) + "\n")
+        else:
+            kind, moment = _field(ctx, name, "F"), _field(ctx, name, "y")
+            ctx.out(
+                f"  File: {name}\n  Size: {_field(ctx, name, 's'):<10}\tBlocks: "
+                f"{_field(ctx, name, 'b'):<10} IO Block: {BLOCK}   {kind}\n"
+                f"Access: ({_field(ctx, name, 'a').zfill(4)}/{_field(ctx, name, 'A')})  "
+                f"Uid: ({_field(ctx, name, 'u'):>5}/{_field(ctx, name, 'U'):>8})   "
+                f"Gid: ({_field(ctx, name, 'g'):>5}/{_field(ctx, name, 'G'):>8})\n"
+                f"Access: {moment}\nModify: {moment}\nChange: {moment}\n"
+            )
+    return status
+
+
+def _field(ctx: ShellContext, name: str, letter: str) -> str:
+    """What a letter of ``-c`` means."""
+    path = ctx.path(name)
+    is_dir = ctx.files.is_dir(path)
+    size = BLOCK if is_dir else ctx.files.size(path)
+    moment = ctx.files.mtime(path)
+    uid, gid = ctx.files.owner_of(path)
+    if letter in "xyz":
+        return (
+            f"{datetime.datetime.fromtimestamp(moment, datetime.UTC):%Y-%m-%d %H:%M:%S.%f}000 +0000"
+        )
+    fields = {
+        "n": name,
+        "s": str(size),
+        "b": str(-(-size // BLOCK) * 8),
+        "F": "directory" if is_dir else "regular file" if size else "regular empty file",
+        "a": f"{ctx.files.mode_of(path):o}",
+        "A": mode_text(ctx, path),
+        "U": names(ctx, "/etc/passwd").get(uid, "UNKNOWN"),
+        "G": names(ctx, "/etc/group").get(gid, "UNKNOWN"),
+        "u": str(uid),
+        "g": str(gid),
+        "X": str(int(moment)),
+        "Y": str(int(moment)),
+        "Z": str(int(moment)),
+        "%": "%",
+    }
+    return fields.get(letter, "?")
+
+
+def _print_use(ctx: ShellContext, name: str, options: dict[str, str]) -> None:
+    """``du``: each folder and what is below it, in KiB."""
+
+    def shown(size: int) -> str:
+        if "h" not in options:
+            return str(size // 1024)
+        unit = next(unit for unit in range(4) if size < 1024 ** (unit + 1) or unit == 3)
+        return f"{size / 1024**unit:.1f}{'BKMG'[unit]}"
+
+    def add(path: str) -> int:
+        if not ctx.files.is_dir(ctx.path(path)):
+            return -(-ctx.files.size(ctx.path(path)) // BLOCK) * BLOCK
+        total = BLOCK
+        for entry in ctx.files.listdir(ctx.path(path)):
+            inner = posixpath.join(path, entry)
+            size = add(inner)
+            total += size
+            if ctx.files.is_dir(ctx.path(inner)) and "s" not in options:
+                ctx.out(f"{shown(size)}\t{inner}\n")
+        return total
+
+    ctx.out(f"{shown(add(name))}\t{name}\n")
+
+
+COMMAND: Final = Command(stat, usage="stat [-c FORMAT] FILE...")

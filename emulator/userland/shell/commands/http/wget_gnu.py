@@ -1,0 +1,218 @@
+"""GNU wget."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+from typing import TYPE_CHECKING
+from urllib.parse import urljoin
+
+from podwire.emulator.userland.shell.commands.http.wget_transfer import (
+    GNU_TIMEOUT_S,
+    MAX_REDIRECTS,
+    FailureError,
+    file_name,
+    parse_url,
+    save,
+    send_request,
+)
+from podwire.emulator.userland.shell.context import os_error_text, whole_number
+from podwire.emulator.userland.shell.http import Exchange, Url
+from podwire.emulator.userland.shell.names import ResolveError, resolve
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.userland.shell.commands.http.wget_options import Options
+    from podwire.emulator.userland.shell.context import ShellContext
+    from podwire.emulator.userland.shell.http import Head
+
+_DOTS_PER_LINE_BYTES = 50 * 1024
+
+
+def _stamp(ctx: ShellContext) -> str:
+    moment = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
+    return f"{moment:%Y-%m-%d %H:%M:%S}"
+
+
+async def gnu_wget(ctx: ShellContext, options: Options, text: str) -> int:
+    """Retrieve a URL, with retries after timeouts; returns the exit status."""
+    log = (lambda line: None) if options.quiet else ctx.err
+    shown = text if "://" in text else f"http://{text}"
+    if shown.count("/") < 3:
+        shown += "/"
+    for attempt in range(1, options.tries + 1):
+        again = f"(try:{attempt:2d})  " if attempt > 1 else ""
+        log(f"--{_stamp(ctx)}--  {again}{shown}\n")
+        try:
+            await _gnu_once(ctx, options, shown, log)
+        except FailureError as error:
+            log(f"{error}\n")
+            if not error.retry:
+                return error.code
+            log("Retrying.\n\n" if attempt < options.tries else "Giving up.\n\n")
+            if attempt < options.tries:
+                await asyncio.sleep(min(attempt, 10))
+            continue
+        return 0
+    return 4
+
+
+async def _gnu_once(
+    ctx: ShellContext, options: Options, shown: str, log: Callable[[str], None]
+) -> None:
+    for _ in range(MAX_REDIRECTS):
+        url = parse_url(shown)
+        address = await _address(ctx, url, log)
+        place = f"{url.host}:{url.port}"
+        if address != url.host:
+            place = f"{url.host} ({url.host})|{address}|:{url.port}"
+        log(f"Connecting to {place}... ")
+        async with Exchange(ctx.network, address, url.port) as exchange:
+            try:
+                async with asyncio.timeout(options.timeout_s or GNU_TIMEOUT_S):
+                    await exchange.connect()
+            except OSError as error:
+                text = (
+                    "Connection timed out"
+                    if isinstance(error, TimeoutError)
+                    else os_error_text(error)
+                )
+                # wget retries only after a timeout, not if the connection is refused.
+                raise FailureError(
+                    4, f"failed: {text}.", retry=text == "Connection timed out"
+                ) from None
+            log("connected.\nHTTP request sent, awaiting response... ")
+            method, head = await send_request(ctx, options, exchange, url)
+            log(f"{head.status} {head.reason}\n")
+            if options.server_response:
+                log("".join(f"  {line}\n" for line in head.lines))
+            location = head.get("Location")
+            if 300 <= head.status < 400 and location:
+                log(f"Location: {location} [following]\n")
+                shown = _joined(shown, location)
+                log(f"--{_stamp(ctx)}--  {shown}\n")
+                continue
+            if head.status >= 400:
+                raise FailureError(8, f"{_stamp(ctx)} ERROR {head.status}: {head.reason}.\n")
+            await _gnu_save(ctx, options, exchange, method, head, url, log)
+            return
+    raise FailureError(8, f"{MAX_REDIRECTS} redirections exceeded.")
+
+
+def _joined(base: str, location: str) -> str:
+    """The absolute URL of a redirect."""
+    try:
+        return urljoin(base if "://" in base else f"http://{base}", location)
+    except ValueError:
+        raise FailureError(1, f"{location}: Invalid host name.\n") from None
+
+
+async def _gnu_save(
+    ctx: ShellContext,
+    options: Options,
+    exchange: Exchange,
+    method: str,
+    head: Head,
+    url: Url,
+    log: Callable[[str], None],
+) -> None:
+    length, kind = head.get("Content-Length"), head.get("Content-Type").partition(";")[0]
+    size = whole_number(length)
+    known = f"{length}{_human(size)}" if size is not None else "unspecified"
+    log(f"Length: {known} [{kind}]\n" if kind else f"Length: {known}\n")
+    if options.spider:
+        log("Remote file exists.\n\n")
+        return
+    name = options.output or file_name(url, options)
+    to_stdout = name == "-"
+    if not options.output:
+        name = _unused_name(ctx, name)
+    log(f"Saving to: ‘{'STDOUT' if to_stdout else name}’\n\n")
+    began = ctx.clock.monotonic()
+    saved = await save(ctx, exchange, method, head, name)
+    took = max(ctx.clock.monotonic() - began, 1e-6)
+    log(_dots(saved, took))
+    done = "written to stdout" if to_stdout else f"‘{name}’ saved"
+    total = f"{saved}/{length}" if size is not None else str(saved)
+    log(f"{_stamp(ctx)} ({_rate(saved / took)}) - {done} [{total}]\n\n")
+
+
+def _dots(size: int, took: float) -> str:
+    """The progress in dots that wget prints if its output is not a terminal."""
+    lines = []
+    done = 0
+    while True:
+        row = min(size - done, _DOTS_PER_LINE_BYTES)
+        dots = "." * (row // 1024)
+        groups = " ".join(dots[index : index + 10] for index in range(0, 50, 10)).rstrip()
+        done += row
+        percent = round(done * 100 / size) if size else 100
+        tail = f"{percent:3d}% {_short_rate(size / took):>5}"
+        last = done >= size
+        start = (done - row) // 1024
+        lines.append(f"{start:6d}K {groups:<54}{tail}{'=' if last else ' 0s'}")
+        if last:
+            return "\n".join(lines) + f"{_seconds(took)}\n\n"
+
+
+def _seconds(took: float) -> str:
+    if took < 0.001:
+        return "0s"
+    return f"{took:.3f}s" if took < 1 else f"{took:.1f}s"
+
+
+def _short_rate(rate: float) -> str:
+    for unit in ("", "K", "M"):
+        if rate < 1024:
+            return f"{_three_digits(rate)}{unit}" if unit else f"{rate:.0f}"
+        rate /= 1024
+    return f"{_three_digits(rate)}G"
+
+
+def _three_digits(value: float) -> str:
+    if value >= 99.95:
+        return f"{value:.0f}"
+    return f"{value:.1f}" if value >= 9.995 else f"{value:.2f}"
+
+
+def _rate(rate: float) -> str:
+    for unit in ("B/s", "KB/s", "MB/s"):
+        if rate < 1024:
+            return f"{_three_digits(rate)} {unit}"
+        rate /= 1024
+    return f"{_three_digits(rate)} GB/s"
+
+
+def _human(size: int) -> str:
+    for unit in ("", "K", "M"):
+        if size < 1024:
+            return f" ({size}{unit})" if unit else ""
+        size //= 1024
+    return f" ({size}G)"
+
+
+async def _address(ctx: ShellContext, url: Url, log: Callable[[str], None]) -> str:
+    literal = url.host.replace(".", "").isdigit()
+    if not literal:
+        log(f"Resolving {url.host} ({url.host})... ")
+    try:
+        address = await resolve(ctx, url.host)
+    except ResolveError:
+        raise FailureError(
+            4,
+            "failed: Name or service not known.\n"
+            f"wget: unable to resolve host address ‘{url.host}’",
+        ) from None
+    if not literal:
+        log(f"{address}\n")
+    return address
+
+
+def _unused_name(ctx: ShellContext, name: str) -> str:
+    """A file name that does not exist; like GNU wget, appends a number if necessary."""
+    candidate, number = name, 0
+    while ctx.files.exists(ctx.path(candidate)):
+        number += 1
+        candidate = f"{name}.{number}"
+    return candidate

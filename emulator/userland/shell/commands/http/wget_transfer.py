@@ -1,0 +1,118 @@
+"""Shared by both versions of wget: the request, the response's body, the file."""
+
+from __future__ import annotations
+
+import asyncio
+import posixpath
+from typing import TYPE_CHECKING
+
+from podwire.emulator.userland.shell.context import os_error_text
+from podwire.emulator.userland.shell.http import (
+    BadReplyError,
+    EmptyReplyError,
+    Exchange,
+    ShortBodyError,
+    Url,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.commands.http.wget_options import Options
+    from podwire.emulator.userland.shell.context import ShellContext
+    from podwire.emulator.userland.shell.http import Head
+
+MAX_REDIRECTS = 20
+GNU_TIMEOUT_S = 900.0
+
+
+class FailureError(Exception):
+    """The retrieval failed; ``retry`` is True if another attempt may succeed."""
+
+    def __init__(self, code: int, text: str, *, retry: bool = False) -> None:
+        super().__init__(text)
+        self.code = code
+        self.retry = retry
+
+
+def parse_url(text: str) -> Url:
+    """Parse a URL; raises FailureError if it is invalid or its scheme is not http."""
+    try:
+        url = Url.parse(text)
+    except ValueError:
+        raise FailureError(1, f"{text}: Invalid host name.") from None
+    if url.scheme != "http":
+        raise FailureError(1, f"{text}: Unsupported scheme ‘{url.scheme}’.")
+    return url
+
+
+async def send_request(
+    ctx: ShellContext, options: Options, exchange: Exchange, url: Url
+) -> tuple[str, Head]:
+    """Send the request; returns its method and the response's headers."""
+    busybox = ctx.style == "busybox"
+    method = "POST" if options.post else "HEAD" if options.spider else "GET"
+    agent = options.agent or ("Wget" if busybox else "Wget/1.21.3")
+    headers = [("Host", url.authority), ("User-Agent", agent)]
+    if not busybox:
+        headers += [("Accept", "*/*"), ("Accept-Encoding", "identity")]
+    headers.append(("Connection", "close" if busybox else "Keep-Alive"))
+    for header in options.headers:
+        name, _, value = header.partition(":")
+        headers.append((name.strip(), value.strip()))
+    body = options.post.encode()
+    if body:
+        headers.append(("Content-Type", "application/x-www-form-urlencoded"))
+        headers.append(("Content-Length", str(len(body))))
+    try:
+        async with asyncio.timeout(options.timeout_s or GNU_TIMEOUT_S):
+            await exchange.send(method, url.target, headers, body)
+            return method, await exchange.head()
+    except TimeoutError:
+        text = "download timed out" if busybox else "Read error (Connection timed out) in headers."
+        raise FailureError(1 if busybox else 4, text, retry=not busybox) from None
+    except EmptyReplyError:
+        text = "error getting response" if busybox else "No data received."
+        raise FailureError(1 if busybox else 4, text, retry=not busybox) from None
+    except BadReplyError as error:
+        raise FailureError(1 if busybox else 8, f"bad response: {error}") from None
+    except OSError as error:
+        text = (
+            "error getting response"
+            if busybox
+            else f"Read error ({os_error_text(error)}) in headers."
+        )
+        raise FailureError(1 if busybox else 4, text, retry=not busybox) from None
+
+
+async def save(ctx: ShellContext, exchange: Exchange, method: str, head: Head, name: str) -> int:
+    """Write the body to a file, or to standard output if the name is ``-``; returns its size."""
+    if name != "-":
+        _write(ctx, name, b"", append=False)
+    size = 0
+    try:
+        async for part in exchange.body(method, head):
+            size += len(part)
+            if name == "-":
+                ctx.stdout.write(part)
+                await ctx.stdout.drain()
+            else:
+                _write(ctx, name, part, append=True)
+    except ShortBodyError as error:
+        raise FailureError(4, f"connection closed with {error.missing} bytes missing") from None
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise FailureError(4, f"Read error ({os_error_text(error)}).") from None
+    return size
+
+
+def file_name(url: Url, options: Options) -> str:
+    """The name of the file without -O."""
+    name = url.target.partition("?")[0].rpartition("/")[2] or "index.html"
+    return posixpath.join(options.directory, name) if options.directory else name
+
+
+def _write(ctx: ShellContext, name: str, data: bytes, *, append: bool) -> None:
+    try:
+        ctx.files.write(ctx.path(name), data, append=append)
+    except OSError as error:
+        raise FailureError(3, f"{name}: {os_error_text(error)}") from None

@@ -1,0 +1,70 @@
+"""The output of busybox's ``ip``, which is shorter than iproute2's."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.stack.ip.fib import RouteType
+from podwire.emulator.net.stack.show.link import flags_of, name_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.net.stack.ip.fib import Route
+    from podwire.emulator.net.stack.records import AddrInfo, LinkInfo
+
+
+def render_links(links: Iterable[LinkInfo], addrs: Iterable[AddrInfo] | None = None) -> str:
+    """The output of ``ip link``, or with ``addrs`` of ``ip addr``."""
+    held = list(addrs) if addrs is not None else None
+    lines = []
+    for link in links:
+        master = f"master {link.master} " if link.master else ""
+        lines.append(
+            f"{link.index}: {name_of(link)}: <{','.join(flags_of(link))}> mtu {link.mtu} "
+            f"qdisc {link.qdisc} {master}"
+            + (f"qlen {link.txqlen}\n" if link.txqlen else "\n")
+            + _hardware(link)
+        )
+        for each in held or ():
+            if each.dev == link.name:
+                broadcast = "" if each.broadcast is None else f"brd {format_ip(each.broadcast)} "
+                lines.append(
+                    f"    inet {format_ip(each.ip)}/{each.length} {broadcast}"
+                    f"scope {each.scope} {each.dev}\n"
+                    "       valid_lft forever preferred_lft forever\n"
+                )
+    return "".join(lines)
+
+
+def _hardware(link: LinkInfo) -> str:
+    if link.kind == "lo":
+        return "    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00\n"
+    if link.kind == "ipip":
+        return f"    link/ipip {format_ip(link.local)} brd {format_ip(link.remote)}\n"
+    return f"    link/ether {format_mac(link.mac)} brd ff:ff:ff:ff:ff:ff\n"
+
+
+def render_routes(routes: Iterable[Route]) -> str:
+    """The output of ``ip route``."""
+    lines = []
+    for route in routes:
+        text = "" if route.type is RouteType.UNICAST else f"{route.type} "
+        length = route.dst.length
+        network = format_ip(route.dst.network)
+        text += "default " if not length else f"{network}{'' if length == 32 else f'/{length}'} "
+        if route.gateway is not None:
+            text += f"via {format_ip(route.gateway)} "
+        if route.dev:
+            text += f"dev {route.dev} "
+        if route.effective_scope != "global":
+            text += f"scope {route.effective_scope} "
+        if route.src is not None:
+            text += f" src {format_ip(route.src)} "
+        if route.metric:
+            text += f" metric {route.metric} "
+        if route.onlink:
+            text += "onlink "
+        lines.append(text + "\n")
+    return "".join(lines)

@@ -1,0 +1,45 @@
+"""The table of descriptions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.userland.shell.commands.kubectl.core.describe import (
+    node,
+    others,
+    pod,
+    service,
+)
+from podwire.emulator.userland.shell.commands.kubectl.core.describe import workloads as work
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Lines
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
+    from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
+
+    Object = dict[str, Any]
+    Describe = Callable[[Lines, Object, Related], None]
+
+DESCRIPTIONS: Final[Mapping[str, Describe]] = {
+    "Pod": pod.describe_pod,
+    "Service": service.describe_service,
+    "Endpoints": service.describe_endpoints,
+    "Node": node.describe_node,
+    "Namespace": others.describe_namespace,
+    "ConfigMap": others.describe_config_map,
+    "ServiceAccount": others.describe_service_account,
+    "Secret": others.describe_secret,
+    "Deployment": work.describe_deployment,
+    "ReplicaSet": work.describe_replica_set,
+    "ReplicationController": work.describe_replica_set,
+    "DaemonSet": work.describe_daemon_set,
+}
+
+
+def describe(release: Release, obj: Object, related: Related) -> str:
+    """The description of an object, which has its ``kind``."""
+    lines = Lines(release)
+    DESCRIPTIONS.get(obj["kind"], others.describe_any)(lines, obj, related)
+    return lines.text()

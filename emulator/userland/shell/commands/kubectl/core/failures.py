@@ -1,0 +1,47 @@
+"""What kubectl says when the API server refuses something or does not answer."""
+
+from __future__ import annotations
+
+import errno
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+
+_REASONS: Final = {
+    errno.EHOSTUNREACH: "connect: no route to host",
+    errno.ENETUNREACH: "connect: network is unreachable",
+    errno.ECONNRESET: "read: connection reset by peer",
+}
+
+
+def describe_refusal(error: ApiError, doing: str = "") -> str:
+    """The lines for a failure Status; ``doing`` is such as ``error when creating "web.yaml"``."""
+    details = error.details
+    before = f"{doing}: " if doing else ""
+    if error.reason == "Invalid" and details.get("kind") and not doing:
+        causes = [
+            f"{cause.get('field')}: {cause.get('message')}" for cause in details.get("causes") or ()
+        ]
+        what = f'The {details["kind"]} "{details.get("name", "")}" is invalid'
+        if len(causes) == 1:
+            return f"{what}: {causes[0]}\n"
+        return "\n* ".join((f"{what}: " if causes else what, *causes)) + "\n"
+    if error.reason == "Unauthorized":
+        return "error: You must be logged in to the server (Unauthorized)\n"
+    reason = f" ({error.reason})" if error.reason else ""
+    return f"Error from server{reason}: {before}{error.message}\n"
+
+
+def describe_silence(error: ApiUnreachableError, server: str) -> str:
+    """The line for a server that does not answer; ``server`` is its URL."""
+    address = server.partition("://")[2].rstrip("/")
+    if error.errno == errno.ECONNREFUSED:
+        return (
+            f"The connection to the server {address} was refused - did you specify the right host "
+            "or port?\n"
+        )
+    if error.errno is None and "ertificate" in str(error):
+        return f"Unable to connect to the server: {error}\n"
+    reason = _REASONS.get(error.errno or 0, "i/o timeout")
+    return f"Unable to connect to the server: dial tcp {address}: {reason}\n"

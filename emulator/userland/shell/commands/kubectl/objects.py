@@ -1,0 +1,63 @@
+"""Reads the objects that a command line names, by type and name, by labels, or by files."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+    Object = dict[str, Any]
+
+
+async def read_selected(
+    kube: Session, words: Sequence[str] | None = None
+) -> list[tuple[Kind, Object]]:
+    """The objects as they are in the cluster, each with ``apiVersion`` and ``kind``.
+
+    ``words`` are the operands that name them (default: all).  Raises UsageError if there are none,
+    and ApiError for the first that does not exist.
+    """
+    names = list(kube.args.words if words is None else words)
+    found: list[tuple[Kind, Object]] = []
+    if kube.args.options.get("filename"):
+        for kind, obj, _ in await read_objects(kube):
+            namespace = obj["metadata"].get("namespace") or kube.namespace
+            path = kind.resource.path(namespace, obj["metadata"]["name"])
+            found.append((kind, await kube.request("GET", path)))
+        return found
+    if not names:
+        raise UsageError("You must provide one or more resources by argument or filename.")
+    for kind, chosen in await kube.select(names):
+        resource = kind.resource
+        for name in chosen:
+            obj = await kube.request("GET", resource.path(kube.namespace, name))
+            found.append((kind, obj))
+        if chosen:
+            continue
+        selector = ",".join(kube.args.all("selector"))
+        if not selector and not kube.args.on("all"):
+            raise UsageError("resource(s) were provided, but no name was specified")
+        params = {"labelSelector": selector} if selector else {}
+        listed = await kube.request("GET", resource.path(kube.namespace), params=params)
+        found += [
+            (kind, {"apiVersion": resource.api_version, "kind": resource.kind, **item})
+            for item in listed.get("items") or ()
+        ]
+    return found
+
+
+async def patch_object(
+    kube: Session, kind: Kind, obj: Object, change: Any, subresource: str = ""
+) -> Object:
+    """Change some fields of an object, by a JSON merge patch."""
+    metadata = obj["metadata"]
+    path = kind.resource.path(metadata.get("namespace", ""), metadata["name"], subresource)
+    content = "application/merge-patch+json"
+    return await kube.request("PATCH", path, body=change, content=content)

@@ -1,0 +1,174 @@
+"""One run of kubectl: its machine's shell, and the API server over that machine's network."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.answers import json_object, status_error
+from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
+from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
+    Kind,
+    Selection,
+    read_discovery,
+    select,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+
+    import aiohttp
+
+    from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Arguments
+    from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
+    from podwire.emulator.userland.shell.commands.kubectl.machine import Host, Machine
+
+    Object = dict[str, Any]
+
+AGGREGATED: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
+JSON: Final = "application/json"
+VALIDATION: Final = {
+    "true": "Strict", "strict": "Strict", "warn": "Warn", "false": "Ignore", "ignore": "Ignore",
+}  # fmt: skip
+
+
+class Session:
+    """What the commands of kubectl need."""
+
+    def __init__(
+        self,
+        ctx: Machine,
+        release: Release,
+        verb: str,
+        args: Arguments,
+        *,
+        download: Callable[[str], Awaitable[str]],
+        host: Host | None,
+    ) -> None:
+        """``download`` returns the manifest at a URL; ``host`` is None on emulated machines."""
+        self.ctx = ctx
+        self.download = download
+        self.host = host
+        self.verb = verb
+        self.release = release
+        self.args = args
+        # A command in a pod has written something.
+        self.has_output = False
+        self._config: KubeConfig | None = None
+        self._client: RestClient | None = None
+        self._kinds: list[Kind] = []
+
+    @property
+    def config(self) -> KubeConfig:
+        """The API server's address and the user; raises UsageError for a bad kubeconfig."""
+        if self._config is None:
+            self._config = self._read_config()
+        return self._config
+
+    def _read_config(self) -> KubeConfig:
+        ctx, args = self.ctx, self.args
+        names, needed = kubeconfig.paths(ctx.env, ctx.cwd, args.text("kubeconfig"))
+        texts = {
+            name: ctx.files.read(name).decode("utf-8", "replace")
+            for name in names
+            if needed or ctx.files.exists(name)
+        }
+        if texts:
+            document = kubeconfig.read(texts, ctx.files.read)
+            return kubeconfig.choose(document, args.text("context"), ", ".join(texts))
+        if self.host is not None:  # whatever listens on the default address is not the cluster
+            raise UsageError(f"{', '.join(names)}: no such file or directory")
+        return kubeconfig.of_pod(ctx.env, ctx.files.read) or kubeconfig.without_any(names)
+
+    @property
+    def client(self) -> RestClient:
+        """The client, which connects at its first request."""
+        if self._client is None:
+            agent = f"kubectl/{self.release.version['gitVersion']}"
+            self._client = RestClient(
+                self.config, rng=self.ctx.rng, network=self.ctx.network, user_agent=agent
+            )
+        return self._client
+
+    async def close(self) -> None:
+        if self._client is not None:
+            await self._client.close()
+
+    @property
+    def namespace(self) -> str:
+        """That of ``--namespace`` or the kubeconfig; empty with ``--all-namespaces``."""
+        if self.args.on("all-namespaces"):
+            return ""
+        return self.args.text("namespace") or self.config.namespace
+
+    async def kinds(self) -> list[Kind]:
+        """All kinds that the server serves, the core group's first."""
+        if not self._kinds:
+            for path in ("/api", "/apis"):
+                found = await self.request("GET", path, accept=AGGREGATED)
+                self._kinds += read_discovery(found)
+        return self._kinds
+
+    async def select(self, words: Sequence[str]) -> list[Selection]:
+        """The kinds and names of the operands; raises UsageError."""
+        found = select(await self.kinds(), words)
+        # The selector of expose is that of the new Service.
+        selects = self.args.text("selector") or self.args.text("field-selector")
+        if selects and self.verb != "expose" and any(each.names for each in found):
+            raise UsageError("name cannot be provided when a selector is specified")
+        return found
+
+    @property
+    def dry_run(self) -> bool:
+        """Whether ``--dry-run`` forbids changes."""
+        return self.args.text("dry-run") not in ("", "none", "false")
+
+    def write_params(self) -> dict[str, str]:
+        """The query parameters for ``--dry-run`` and ``--validate``; raises UsageError."""
+        params = {"dryRun": "All"} if self.dry_run else {}
+        if level := self.args.text("validate"):
+            if level not in VALIDATION:
+                raise UsageError(
+                    f'invalid - validate option "{level}"; must be one of: strict (or true), '
+                    "warn, ignore (or false)"
+                )
+            params["fieldValidation"] = VALIDATION[level]
+        return params
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        params: Mapping[str, str] | None = None,
+        body: Any = None,
+        content: str = JSON,
+        accept: str = JSON,
+    ) -> Object:
+        """Send a request once.
+
+        Raises ApiError for a failure Status and ApiUnreachableError without an answer.
+        """
+        headers = {"Accept": accept}
+        data = None
+        if body is not None:
+            headers["Content-Type"] = content
+            data = json.dumps(body).encode()
+        answer = await self.client.raw(method, path, params=params, body=data, headers=headers)
+        if answer.status >= 400:
+            raise status_error(answer.status, answer.body, answer.headers)
+        return json_object(answer.body, method, path)
+
+
+async def lines_of(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:
+    """The lines of an answer, of any length; aiohttp's own iteration has a limit."""
+    buffer = b""
+    async for data in content.iter_any():
+        *whole, buffer = (buffer + data).split(b"\n")
+        for line in whole:
+            yield line
+    if buffer:
+        yield buffer

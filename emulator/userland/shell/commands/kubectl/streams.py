@@ -1,0 +1,161 @@
+"""Connects the shell's streams with a command in a pod, over a WebSocket."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+from typing import TYPE_CHECKING, Any, Final
+
+import aiohttp
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.answers import status_error
+from podwire.emulator.kube.client.errors import ApiError
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from podwire.emulator.userland.shell.commands.kubectl.machine import Host
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+# With the fifth version a client can end the input.
+PROTOCOLS: Final = ("v5.channel.k8s.io", "v4.channel.k8s.io")
+STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
+
+
+class NoStreamError(UsageError):
+    """The command could not be started, or the container to attach to has ended."""
+
+
+async def attach(kube: Session, path: str, command: list[str], container: str) -> int:
+    """Run a command in a container, or attach to its first one; returns the exit status.
+
+    The options ``stdin`` and ``tty`` say which streams are passed on.  Raises ApiError and
+    NoStreamError.
+    """
+    args, has_tty = kube.args, _uses_tty(kube)
+    flags = {"stdout": True, "stderr": not has_tty, "stdin": args.on("stdin")}
+    params = [("command", word) for word in command]
+    params += [(name, "true") for name, is_on in flags.items() if is_on]
+    params += [("tty", "true")] if has_tty else []
+    params += [("container", container)] if container else []
+    try:
+        socket = await kube.client.web_socket(path, params=params, protocols=PROTOCOLS)
+    except aiohttp.WSServerHandshakeError as error:
+        # The reason is in the answer's body, which a failed handshake does not keep.
+        raise await _refusal(kube, path, params, error) from None
+    # The terminal in the pod repeats what is typed, which the user's side has shown already.
+    echo = bytearray()
+    feeding = asyncio.create_task(_feed(kube, socket, echo), name="kubectl.stdin")
+    try:
+        if has_tty and kube.host is not None:
+            async with _raw_terminal(kube.host, socket):
+                return await _print(kube, socket, echo)
+        return await _print(kube, socket, echo)
+    finally:
+        feeding.cancel()
+        with contextlib.suppress(asyncio.CancelledError, ConnectionError):
+            await feeding
+        await socket.close()
+
+
+def _uses_tty(kube: Session) -> bool:
+    """On the host, as with kubectl, ``-t`` takes effect only with ``-i`` and on a terminal."""
+    args = kube.args
+    if kube.host is None or not args.on("tty"):
+        return args.on("tty")
+    if args.on("stdin") and not kube.host.has_terminal():
+        kube.ctx.err("Unable to use a TTY - input is not a terminal or the right kind of file\n")
+        return False
+    return args.on("stdin")
+
+
+@contextlib.asynccontextmanager
+async def _raw_terminal(host: Host, socket: aiohttp.ClientWebSocketResponse) -> AsyncIterator[None]:
+    """Pass every key to the pod's terminal, and keep that at the size of the host's."""
+    size: dict[str, int] = {}
+    changed = asyncio.Event()
+
+    def on_size(columns: int, rows: int) -> None:
+        size.update(Width=columns, Height=rows)
+        changed.set()
+
+    async def send_sizes() -> None:
+        while await changed.wait():
+            changed.clear()
+            await socket.send_bytes(bytes((RESIZE,)) + json.dumps(size).encode())
+
+    sending = asyncio.create_task(send_sizes(), name="kubectl.resize")
+    try:
+        with host.raw_terminal(on_size):
+            yield
+    finally:
+        sending.cancel()
+        with contextlib.suppress(asyncio.CancelledError, ConnectionError):
+            await sending
+
+
+async def _refusal(
+    kube: Session, path: str, params: list[tuple[str, str]], error: aiohttp.WSServerHandshakeError
+) -> ApiError:
+    """The error of a refused WebSocket."""
+    pod = path.rpartition("/")[0]
+    answer = await kube.client.raw("GET", pod)
+    if answer.status >= 400:
+        return status_error(answer.status, answer.body, answer.headers)
+    statuses = json.loads(answer.body).get("status", {}).get("containerStatuses") or ()
+    names = [each["name"] for each in statuses]
+    wanted = dict(params).get("container") or next(iter(names), "")
+    if wanted not in names:
+        name = pod.rpartition("/")[2]
+        text = f"container {wanted} is not valid for pod {name}"
+        return ApiError(error.status, "BadRequest", text)
+    return ApiError(error.status, "", error.message or "the command could not be started")
+
+
+async def _feed(kube: Session, socket: aiohttp.ClientWebSocketResponse, echo: bytearray) -> None:
+    if not kube.args.on("stdin"):
+        return
+    while data := await kube.ctx.read():
+        if kube.args.on("tty") and kube.ctx.send_prompt is not None:
+            echo[:] = data.replace(b"\n", b"\r\n")
+        await socket.send_bytes(bytes((STDIN,)) + data)
+    if socket.protocol == PROTOCOLS[0]:
+        await socket.send_bytes(bytes((CLOSE, STDIN)))
+
+
+async def _print(kube: Session, socket: aiohttp.ClientWebSocketResponse, echo: bytearray) -> int:
+    args, ctx = kube.args, kube.ctx
+    async for message in socket:
+        if message.type is not aiohttp.WSMsgType.BINARY or not message.data:
+            continue
+        channel, data = message.data[0], message.data[1:]
+        if channel == ERROR:
+            return _ended(kube, json.loads(data))
+        if echo:
+            pairs = zip(echo, data, strict=False)
+            same = next(
+                (number for number, (one, two) in enumerate(pairs) if one != two),
+                min(len(echo), len(data)),
+            )
+            # Anything else means that the program there repeats nothing.
+            echo[:] = echo[same:] if same == len(data) else b""
+            data = data[same:]
+        if args.on("tty") and ctx.send_prompt is not None:
+            data = data.replace(b"\r\n", b"\n")
+        stream = ctx.stderr if channel == STDERR else ctx.stdout
+        kube.has_output = True
+        stream.write(data)
+        await stream.drain()
+    return 0
+
+
+def _ended(kube: Session, status: dict[str, Any]) -> int:
+    if status.get("status") == "Success":
+        return 0
+    for cause in (status.get("details") or {}).get("causes") or ():
+        if cause.get("reason") == "ExitCode":
+            kube.ctx.err(f"command terminated with exit code {cause['message']}\n")
+            return int(cause["message"])
+    raise NoStreamError(str(status.get("message")))

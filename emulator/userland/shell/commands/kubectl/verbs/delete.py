@@ -1,0 +1,158 @@
+"""kubectl delete."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.output import name_line
+from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    FILES,
+    OUTPUT,
+    SELECTOR,
+    SWITCH,
+    Verb,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+    Object = dict[str, Any]
+
+# How often a deleted object is asked for until it is gone.
+POLL_S: Final = 0.1
+
+
+async def delete(kube: Session) -> int:
+    """Delete objects, and wait until they are gone."""
+    args, status = kube.args, 0
+    timeout = args.text("timeout", "0")
+    limit_s = parse_duration_s(timeout)
+    if limit_s is None:
+        raise UsageError(
+            f'invalid argument "{timeout}" for "--timeout" flag: time: invalid duration "{timeout}"'
+        )
+    deleted: list[tuple[str, str]] = []
+    for kind, namespace, name in await _chosen(kube):
+        path = kind.resource.path(namespace, name)
+        try:
+            obj = await kube.request("DELETE", path, body=_options(kube))
+        except ApiError as error:
+            if not (error.is_not_found and args.on("ignore-not-found")):
+                kube.ctx.err(describe_refusal(error))
+                status = 1
+            continue
+        _say(kube, kind, namespace, name)
+        uid = (obj.get("metadata") or {}).get("uid") or (obj.get("details") or {}).get("uid")
+        deleted.append((path, uid or ""))
+    # kubectl 1.5 did not wait.
+    if args.on("wait", default=kube.release.era != "2017"):
+        await kube.ctx.stdout.drain()
+        try:
+            async with asyncio.timeout(limit_s or None):
+                for path, uid in deleted:
+                    await until_gone(kube, path, uid)
+        except TimeoutError:
+            waiting = "/".join(path.split("/")[-2:])
+            raise UsageError(f"timed out waiting for the condition on {waiting}") from None
+    if not deleted and not status and not args.on("ignore-not-found"):
+        kube.ctx.out("No resources found\n")
+    return status
+
+
+def _say(kube: Session, kind: Kind, namespace: str, name: str) -> None:
+    if kube.args.text("output") == "name":
+        kube.ctx.out(name_line(kind, name, kube.release))
+        return
+    force = kube.args.on("force") and _grace(kube) == 0
+    what = "force deleted" if force else "deleted"
+    where = namespace if kind.resource.namespaced else ""
+    kube.ctx.out(kube.release.deleted(kind.shown, name, where, what))
+
+
+async def _chosen(kube: Session) -> list[tuple[Kind, str, str]]:
+    """Kind, namespace and name of all objects to delete."""
+    args = kube.args
+    if args.options.get("filename"):
+        return [
+            (kind, obj["metadata"].get("namespace", ""), obj["metadata"].get("name", ""))
+            for kind, obj, _ in await read_objects(kube)
+        ]
+    if not args.words:
+        raise UsageError("You must provide one or more resources by argument or filename.")
+    selections = await kube.select(args.words)
+    selector = ",".join(args.all("selector"))
+    found = []
+    for kind, names in selections:
+        if names:
+            found += [(kind, kube.namespace, name) for name in names]
+        elif selector or args.on("all"):
+            found += await _listed(kube, kind, selector)
+        else:
+            raise UsageError("resource(s) were provided, but no name was specified")
+    return found
+
+
+async def _listed(kube: Session, kind: Kind, selector: str) -> list[tuple[Kind, str, str]]:
+    resource = kind.resource
+    params = {"labelSelector": selector} if selector else {}
+    listed = await kube.request("GET", resource.path(kube.namespace), params=params)
+    metadata = [item["metadata"] for item in listed.get("items") or ()]
+    return [(kind, each.get("namespace", ""), each["name"]) for each in metadata]
+
+
+def _grace(kube: Session) -> int:
+    """The grace period in seconds, -1 for the object's own."""
+    if kube.args.on("now"):
+        return 1
+    return kube.args.number("grace-period", 0 if kube.args.on("force") else -1)
+
+
+def _options(kube: Session) -> Object:
+    options: Object = {"apiVersion": "v1", "kind": "DeleteOptions"}
+    cascade = kube.args.text("cascade", "background")
+    policies = {"false": "Orphan", "orphan": "Orphan", "foreground": "Foreground"}
+    options["propagationPolicy"] = policies.get(cascade, "Background")
+    if (grace := _grace(kube)) >= 0:
+        options["gracePeriodSeconds"] = grace
+    return options
+
+
+async def until_gone(kube: Session, path: str, uid: str) -> None:
+    """Wait until an object is gone, or another has taken its name."""
+    while True:
+        try:
+            found = await kube.request("GET", path)
+        except ApiError as error:
+            if error.is_not_found:
+                return
+            raise
+        if uid and found["metadata"]["uid"] != uid:
+            return
+        await asyncio.sleep(POLL_S)
+
+
+VERB: Final = Verb(
+    delete,
+    {
+        **FILES,
+        "output": OUTPUT,
+        "selector": SELECTOR,
+        "all": SWITCH,
+        "force": SWITCH,
+        "now": SWITCH,
+        "grace-period": Option(),
+        "cascade": Option(alone="background"),
+        "wait": SWITCH,
+        "ignore-not-found": SWITCH,
+        "timeout": Option(),
+    },
+    "kubectl delete (-f FILE | TYPE NAME … | TYPE -l LABEL | TYPE --all) [options]",
+)

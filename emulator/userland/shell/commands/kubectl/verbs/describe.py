@@ -1,0 +1,148 @@
+"""kubectl describe."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import (
+    ENDPOINTS,
+    ENDPOINTSLICES,
+    EVENTS,
+    LEASES,
+    PODS,
+    REPLICASETS,
+)
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
+from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
+from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    FILES,
+    SELECTOR,
+    SWITCH,
+    Verb,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+    Object = dict[str, Any]
+
+LEASE_NAMESPACE: Final = "kube-node-lease"
+
+
+async def run(kube: Session) -> int:
+    """Describe each object, with what belongs to it."""
+    args, status = kube.args, 0
+    if args.options.get("filename"):
+        read = await read_objects(kube)
+        selections = [Selection(kind, (obj["metadata"]["name"],)) for kind, obj, _ in read]
+    elif not args.words:
+        raise UsageError("You must specify the type of resource to describe.")
+    else:
+        selections = await kube.select(args.words)
+    found: list[tuple[Kind, Object]] = []
+    for kind, names in selections:
+        for name in names:
+            try:
+                obj = await kube.request("GET", kind.resource.path(kube.namespace, name))
+                found.append((kind, obj))
+            except ApiError as error:
+                kube.ctx.err(describe_refusal(error))
+                status = 1
+        if not names:
+            selector = ",".join(args.all("selector"))
+            listed = await _list(kube, kind.resource, kube.namespace, labelSelector=selector)
+            found += [(kind, obj) for obj in listed]
+    # Today events are only shown with a single object.
+    with_events = args.on("show-events", default=len(found) == 1 or not kube.release.is_current)
+    texts = [await _describe(kube, kind, obj, with_events=with_events) for kind, obj in found]
+    if not texts and not status:
+        where = f" in {kube.namespace} namespace" if kube.release.is_current else ""
+        kube.ctx.err(f"No resources found{where}.\n")
+    kube.ctx.out("\n\n".join(texts))
+    return status
+
+
+async def _list(
+    kube: Session, resource: Resource, namespace: str, **selectors: str
+) -> list[Object]:
+    params = {name: value for name, value in selectors.items() if value}
+    found = await kube.request("GET", resource.path(namespace), params=params)
+    return list(found.get("items") or ())
+
+
+async def _describe(kube: Session, kind: Kind, obj: Object, *, with_events: bool) -> str:
+    resource, metadata = kind.resource, obj["metadata"]
+    name, namespace = metadata["name"], metadata.get("namespace", "")
+    whole = {"apiVersion": resource.api_version, "kind": resource.kind, **obj}
+    events: list[Object] | None = None
+    if with_events:
+        chosen = f"involvedObject.name={name},involvedObject.kind={resource.kind}"
+        events = await _list(kube, EVENTS, namespace, fieldSelector=chosen)
+        # Another object may have had the same name; events of nodes have their name as uid.
+        uids = (metadata.get("uid"), name, None)
+        events = [event for event in events if dig(event, "involvedObject", "uid") in uids]
+    related = Related(events=events, now=kube.ctx.clock.time())
+    return describe(kube.release, whole, await _complete(kube, whole, related))
+
+
+async def _complete(kube: Session, obj: Object, related: Related) -> Related:
+    """Add the other objects that a description tells of."""
+    metadata = obj["metadata"]
+    name, namespace = metadata["name"], metadata.get("namespace", "")
+    kind = obj["kind"]
+    if kind == "Service":
+        if kube.release.is_current:
+            selector = f"kubernetes.io/service-name={name}"
+            slices = await _list(kube, ENDPOINTSLICES, namespace, labelSelector=selector)
+            return related._replace(endpoints=slices)
+        chosen = f"metadata.name={name}"
+        found = await _list(kube, ENDPOINTS, namespace, fieldSelector=chosen)
+        return related._replace(endpoints=[{**each, "kind": "Endpoints"} for each in found])
+    if kind == "Node":
+        chosen = f"spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed"
+        pods = await _list(kube, PODS, "", fieldSelector=chosen)
+        leases = await _list(kube, LEASES, LEASE_NAMESPACE, fieldSelector=f"metadata.name={name}")
+        return related._replace(pods=pods, lease=next(iter(leases), None))
+    if kind not in ("Deployment", "ReplicaSet", "DaemonSet", "ReplicationController"):
+        return related
+    selector = obj["spec"].get("selector")
+    write = format_labels if kind == "ReplicationController" else format_label_selector
+    owned = await _list(
+        kube,
+        REPLICASETS if kind == "Deployment" else PODS,
+        namespace,
+        labelSelector=write(selector).replace("<none>", ""),
+    )
+    owned = [
+        each
+        for each in owned
+        if any(
+            owner["uid"] == metadata["uid"]
+            for owner in dig(each, "metadata", "ownerReferences") or ()
+        )
+    ]
+    if kind == "Deployment":
+        return related._replace(replica_sets=owned)
+    return related._replace(pods=owned)
+
+
+VERB: Final = Verb(
+    run,
+    {
+        **FILES,
+        "selector": SELECTOR,
+        "all-namespaces": Option("A", switch=True),
+        "show-events": SWITCH,
+    },
+    "kubectl describe (-f FILE | TYPE [NAME …] | TYPE/NAME) [options]",
+)

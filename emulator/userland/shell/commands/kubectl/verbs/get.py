@@ -1,0 +1,251 @@
+"""kubectl get."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.answers import watch_event
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.userland.shell.commands.kubectl.core import jsonpath, output, tables
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.userland.shell.commands.kubectl.core.documents import exported
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
+from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
+from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    FILES,
+    OUTPUT,
+    SELECTOR,
+    SWITCH,
+    Verb,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+    Object = dict[str, Any]
+
+
+async def get(kube: Session) -> int:
+    """Print objects, and with ``--watch`` also what changes."""
+    args = kube.args
+    if args.options.get("filename"):
+        found = await read_objects(kube)
+        selections = [Selection(kind, (obj["metadata"]["name"],)) for kind, obj, _ in found]
+    elif not args.words:
+        raise UsageError(
+            "You must specify the type of resource to get. "
+            'Use "kubectl api-resources" for a complete list of supported resources.'
+        )
+    else:
+        selections = await kube.select(args.words)
+    if args.on("export") and kube.release.is_current:
+        raise UsageError("unknown flag: --export")
+    if args.text("output") in output.TABLES:
+        return await _Tables(kube, selections).run()
+    return await _print_objects(kube, selections)
+
+
+def _selectors(kube: Session) -> dict[str, str]:
+    """The parameters that select objects on the server."""
+    pairs = {
+        "labelSelector": ",".join(kube.args.all("selector")),
+        "fieldSelector": ",".join(kube.args.all("field-selector")),
+    }
+    return {name: value for name, value in pairs.items() if value}
+
+
+def sorted_by(
+    items: list[Object], field: str, object_of: Callable[[Object], Object] = lambda item: item
+) -> list[Object]:
+    """In the order of a field, such as ``.metadata.name``; those without it come first."""
+    if not field:
+        return items
+    path = field.strip("{}")
+
+    def key(item: Object) -> tuple[int, float, str]:
+        value = next(iter(jsonpath.values(path, object_of(item))), None)
+        if isinstance(value, int | float):
+            return 1, value, ""
+        return (0, 0, "") if value is None else (2, 0, str(value))
+
+    return sorted(items, key=key)
+
+
+def _report(kube: Session, error: ApiError) -> int:
+    """Print why a named object cannot be read, and return the exit status."""
+    if error.is_not_found and kube.args.on("ignore-not-found"):
+        return 0
+    kube.ctx.err(describe_refusal(error))
+    return 1
+
+
+async def _print_objects(kube: Session, selections: list[Selection]) -> int:
+    found: list[tuple[Kind, Object]] = []
+    status = 0
+    for kind, names in selections:
+        resource = kind.resource
+        for name in names:
+            try:
+                obj = await kube.request("GET", resource.path(kube.namespace, name))
+            except ApiError as error:
+                status |= _report(kube, error)
+                continue
+            found.append((kind, obj))
+        if not names:
+            listed = await kube.request(
+                "GET", resource.path(kube.namespace), params=_selectors(kube)
+            )
+            for item in sorted_by(listed.get("items") or [], kube.args.text("sort-by")):
+                whole = {"apiVersion": resource.api_version, "kind": resource.kind, **item}
+                found.append((kind, whole))
+    if kube.args.on("export"):
+        found = [(kind, exported(obj)) for kind, obj in found]
+    is_list = len(selections) != 1 or len(selections[0].names) != 1
+    if found or (is_list and not kube.args.on("ignore-not-found")):
+        wanted = kube.args.text("output")
+        text = output.render(wanted, found, kube.release, is_list=is_list)
+        if wanted.startswith("custom-columns") and kube.args.on("no-headers"):
+            text = text.partition("\n")[2]
+        kube.ctx.out(text)
+    return status
+
+
+class _Tables:
+    """Prints one table for each kind."""
+
+    def __init__(self, kube: Session, selections: list[Selection]) -> None:
+        self._kube = kube
+        self._selections = selections
+        self._printed = False
+
+    async def run(self) -> int:
+        kube, status = self._kube, 0
+        watches = kube.args.on("watch") or kube.args.on("watch-only")
+        if watches and len(self._selections) != 1:
+            raise UsageError("you may only specify a single resource type")
+        kinds = {selection.kind for selection in self._selections}
+        for selection in self._selections:
+            table = self._table(selection.kind, with_kind=len(kinds) > 1)
+            document: Object = {}
+            if selection.names:
+                for name in selection.names:
+                    try:
+                        document = await self._read(selection.kind, name)
+                    except ApiError as error:
+                        status |= _report(kube, error)
+                        continue
+                    self._print(table, document)
+            else:
+                document = await self._read(selection.kind)
+                if document.get("rows") and not kube.args.on("watch-only"):
+                    self._print(table, document)
+            if watches and not status:
+                version = (document.get("metadata") or {}).get("resourceVersion", "")
+                await self._watch(selection, table, version)
+        if not self._printed and not status and not kube.args.on("ignore-not-found"):
+            self._say_nothing_found()
+        return status
+
+    def _say_nothing_found(self) -> None:
+        kube = self._kube
+        namespaced = any(selection.kind.resource.namespaced for selection in self._selections)
+        if kube.release.is_current and namespaced and kube.namespace:
+            kube.ctx.err(f"No resources found in {kube.namespace} namespace.\n")
+        else:
+            kube.ctx.err("No resources found" + ("\n" if kube.release.is_current else ".\n"))
+
+    def _table(self, kind: Kind, *, with_kind: bool) -> tables.TablePrinter:
+        args, release = self._kube.args, self._kube.release
+        prefix = ""
+        if with_kind or args.on("show-kind"):
+            prefix = f"{kind.shown if release.names_groups else kind.short_name}/"
+        style = tables.Style(
+            wide=args.text("output") == "wide",
+            headers=not args.on("no-headers"),
+            namespaces=args.on("all-namespaces") and kind.resource.namespaced,
+            labels=args.on("show-labels"),
+            label_columns=tuple(args.all("label-columns")),
+            prefix=prefix,
+        )
+        return tables.TablePrinter(style, release.min_width)
+
+    def _print(self, table: tables.TablePrinter, document: Object) -> None:
+        if self._printed and table.is_new:
+            self._kube.ctx.out("\n")
+        self._printed = True
+        self._kube.ctx.out(table.print(document))
+
+    async def _read(self, kind: Kind, name: str = "") -> Object:
+        """The Table of one object or of all that are selected."""
+        kube = self._kube
+        path = kind.resource.path(kube.namespace, name)
+        args = kube.args
+        params = {} if name else _selectors(kube)
+        if not tables.has_old_table(kube.release, kind.resource.kind):
+            if args.text("sort-by"):
+                params["includeObject"] = "Object"
+            document = await kube.request("GET", path, params=params, accept=tables.TABLE)
+            if rows := document.get("rows"):
+                field = args.text("sort-by")
+                document["rows"] = sorted_by(rows, field, lambda row: row["object"])
+            return self._aged(document)
+        found = await kube.request("GET", path, params=params)
+        objects = [found] if name else sorted_by(found.get("items") or [], args.text("sort-by"))
+        return self._old_table(kind, objects) | {"metadata": found.get("metadata")}
+
+    def _old_table(self, kind: Kind, objects: list[Object]) -> Object:
+        now = self._kube.ctx.clock.time()
+        return tables.old_table(self._kube.release, kind.resource.kind, objects, now)
+
+    def _aged(self, document: Object) -> Object:
+        if self._kube.release.is_current:
+            return document
+        return tables.with_short_ages(document, self._kube.ctx.clock.time())
+
+    async def _watch(self, selection: Selection, table: tables.TablePrinter, version: str) -> None:
+        """Print each change until Ctrl-C or the end of the watch."""
+        kube, kind = self._kube, selection.kind
+        is_old = tables.has_old_table(kube.release, kind.resource.kind)
+        params = _selectors(kube) | {"watch": "true", "resourceVersion": version}
+        if selection.names:
+            params["fieldSelector"] = f"metadata.name={selection.names[0]}"
+        path = kind.resource.path(kube.namespace)
+        headers = {"Accept": "application/json" if is_old else tables.TABLE}
+        await kube.ctx.stdout.drain()
+        async with kube.client.stream(path, params=params, headers=headers) as content:
+            async for line in lines_of(content):
+                event = watch_event(line, path)
+                if event.type == "BOOKMARK":
+                    continue
+                document = event.object
+                document = self._old_table(kind, [document]) if is_old else self._aged(document)
+                kube.ctx.out(table.print(document))
+                await kube.ctx.stdout.drain()
+
+
+VERB: Final = Verb(
+    get,
+    {
+        **FILES,
+        "output": OUTPUT,
+        "selector": SELECTOR,
+        "field-selector": Option(),
+        "all-namespaces": Option("A", switch=True),
+        "watch": Option("w", switch=True),
+        "watch-only": SWITCH,
+        "no-headers": SWITCH,
+        "show-labels": SWITCH,
+        "show-kind": SWITCH,
+        "label-columns": Option("L"),
+        "sort-by": Option(),
+        "ignore-not-found": SWITCH,
+        "export": SWITCH,
+    },
+    "kubectl get TYPE [NAME …] [options]",
+)

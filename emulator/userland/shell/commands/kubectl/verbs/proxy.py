@@ -1,0 +1,98 @@
+"""kubectl proxy: the API server without credentials, for programs on the same machine."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TYPE_CHECKING, Final
+
+import aiohttp
+from aiohttp import web
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
+from podwire.emulator.userland.shell.context import os_error_text
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+PORT: Final = 8001
+# Headers that belong to one connection (RFC 9110), and those that the proxy sets itself.
+_OWN_HEADERS: Final = frozenset(
+    ("connection", "host", "authorization", "transfer-encoding", "content-length", "upgrade",
+     "keep-alive", "te", "trailer", "proxy-authorization")
+)  # fmt: skip
+# Where the machine's user has a browser: the real address of the emulated machine.
+BROWSER_HOST: Final = "PODWIRE_HOST"
+# On the host, other Host headers come from web pages whose name was pointed at loopback.
+_LOCAL_HOST: Final = r"(localhost|127\.0\.0\.1|\[::1\])(:[0-9]+)?"
+
+
+async def proxy(kube: Session) -> int:
+    """Serve until Ctrl-C."""
+    ctx, config = kube.ctx, kube.config
+    port = kube.args.number("port", PORT)
+    session = aiohttp.ClientSession(
+        connector=StackConnector(ctx.network, ssl=config.ssl_context()),
+        headers={"Authorization": f"Bearer {config.token}"} if config.token else {},
+        auto_decompress=False,
+        timeout=aiohttp.ClientTimeout(total=None),
+    )
+
+    async def forward(request: web.BaseRequest) -> web.StreamResponse:
+        if kube.host is not None and not re.fullmatch(_LOCAL_HOST, request.host):
+            return web.Response(status=403, text="Forbidden\n")
+        headers = {
+            name: value
+            for name, value in request.headers.items()
+            if name.lower() not in _OWN_HEADERS
+        }
+        body = request.content if request.body_exists else None
+        url = config.server + request.raw_path
+        try:
+            answer = await session.request(
+                request.method, url, headers=headers, data=body, allow_redirects=False
+            )
+        except (aiohttp.ClientError, OSError) as error:
+            return web.Response(status=502, text=f"{error}\n")
+        async with answer:
+            found = {
+                name: value
+                for name, value in answer.headers.items()
+                if name.lower() not in _OWN_HEADERS
+            }
+            response = web.StreamResponse(status=answer.status, headers=found)
+            await response.prepare(request)
+            async for data in answer.content.iter_any():
+                await response.write(data)
+            await response.write_eof()
+        return response
+
+    runner = web.ServerRunner(web.Server(forward))
+    await runner.setup()
+    try:
+        # A browser outside reaches the machine at its own address, not at its loopback's.
+        outside = ctx.env.get(BROWSER_HOST) if kube.host is None else None
+        host = kube.args.text("address") or ("0.0.0.0" if outside else "127.0.0.1")
+        site = StackSite(runner, ctx.network, host, port)
+        try:
+            await site.start()
+        except OSError as error:
+            text = f"listen tcp 127.0.0.1:{port}: bind: {os_error_text(error).lower()}"
+            raise UsageError(text) from None
+        ctx.out(f"Starting to serve on 127.0.0.1:{site.port}\n")
+        if outside:
+            ctx.out(f"(in a browser: http://{outside}:{site.port}/)\n")
+        await ctx.stdout.drain()
+        await asyncio.Event().wait()
+    finally:
+        await session.close()
+        await runner.cleanup()
+    return 0
+
+
+VERB: Final = Verb(
+    proxy, {"port": Option("p"), "address": Option()}, "kubectl proxy [--port=PORT] [--address=IP]"
+)

@@ -1,0 +1,148 @@
+"""kubectl rollout: status, history, undo, restart, pause and resume."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.labels import format_label_selector
+from podwire.emulator.kube.apimachinery.times import parse_duration_s, rfc3339
+from podwire.emulator.kube.client.resource import REPLICASETS
+from podwire.emulator.userland.shell.commands.kubectl.core import rollouts
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import TabWriter
+from podwire.emulator.userland.shell.commands.kubectl.objects import patch_object, read_selected
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    FILES,
+    SELECTOR,
+    SWITCH,
+    Verb,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+    Object = dict[str, Any]
+
+POLL_S: Final = 0.1
+RESTARTED: Final = "kubectl.kubernetes.io/restartedAt"
+
+
+async def rollout(kube: Session) -> int:
+    """Run the action that the first operand names."""
+    actions = {
+        "status": _status,
+        "history": _history,
+        "undo": _undo,
+        "restart": _restart,
+        "pause": _pause,
+        "resume": _pause,
+    }
+    action, *names = kube.args.words or [""]
+    if action not in actions:
+        raise UsageError(f'unknown command "{action}" for "kubectl rollout"')
+    for kind, obj in await read_selected(kube, names):
+        status = await actions[action](kube, kind, obj)
+        if status:
+            return status
+    return 0
+
+
+async def _status(kube: Session, kind: Kind, obj: Object) -> int:
+    """Say what is missing, each time that changes, until the rollout is complete."""
+    limit = parse_duration_s(kube.args.text("timeout") or "0")
+    path = kind.resource.path(obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
+    said = ""
+    try:
+        async with asyncio.timeout(limit or None):
+            while True:
+                text, is_done = rollouts.progress(kind.resource.kind, obj)
+                if text != said:
+                    kube.ctx.out(text + "\n")
+                    await kube.ctx.stdout.drain()
+                    said = text
+                if is_done or not kube.args.on("watch", default=True):
+                    return 0
+                await asyncio.sleep(POLL_S)
+                obj = await kube.request("GET", path)
+    except TimeoutError:
+        raise UsageError("timed out waiting for the condition") from None
+
+
+async def _replica_sets(kube: Session, kind: Kind, obj: Object) -> list[Object]:
+    if kind.resource.kind != "Deployment":
+        raise UsageError(f"no history viewer has been implemented for {kind.shown}")
+    metadata = obj["metadata"]
+    params = {"labelSelector": format_label_selector(obj["spec"]["selector"])}
+    listed = await kube.request("GET", REPLICASETS.path(metadata["namespace"]), params=params)
+    return rollouts.revisions(obj, listed.get("items") or [])
+
+
+async def _history(kube: Session, kind: Kind, obj: Object) -> int:
+    found = await _replica_sets(kube, kind, obj)
+    if kube.release.names_groups:
+        kube.ctx.out(f"{kind.shown}/{obj['metadata']['name']} \n")
+    else:
+        kube.ctx.out(f'{kind.resource.plural} "{obj["metadata"]["name"]}"\n')
+    rows = ["REVISION\tCHANGE-CAUSE"]
+    for each in found:
+        cause = each["metadata"]["annotations"].get("kubernetes.io/change-cause") or "<none>"
+        rows.append(f"{rollouts.revision(each)}\t{cause}")
+    kube.ctx.out(TabWriter(0, 8, 2).align("\n".join(rows)) + "\n\n")
+    return 0
+
+
+async def _undo(kube: Session, kind: Kind, obj: Object) -> int:
+    found = await _replica_sets(kube, kind, obj)
+    wanted = kube.args.number("to-revision", 0)
+    if wanted:
+        chosen = next((each for each in found if rollouts.revision(each) == wanted), None)
+        if chosen is None:
+            raise UsageError(f"unable to find specified revision {wanted} in history")
+    elif len(found) < 2:
+        raise UsageError("no rollout history found for deployment "
+                         f'"{obj["metadata"]["name"]}"')  # fmt: skip
+    else:
+        chosen = found[-2]
+    path = kind.resource.path(obj["metadata"]["namespace"], obj["metadata"]["name"])
+    change = [{"op": "replace", "path": "/spec/template", "value": rollouts.template(chosen)}]
+    await kube.request("PATCH", path, body=change, content="application/json-patch+json")
+    what = "rolled back" if kube.release.is_current else ""
+    kube.ctx.out(kube.release.done(kind.shown, obj["metadata"]["name"], what).replace(" \n", "\n"))
+    return 0
+
+
+async def _restart(kube: Session, kind: Kind, obj: Object) -> int:
+    moment = rfc3339(kube.ctx.clock.time())
+    change = {"spec": {"template": {"metadata": {"annotations": {RESTARTED: moment}}}}}
+    await patch_object(kube, kind, obj, change)
+    kube.ctx.out(kube.release.done(kind.shown, obj["metadata"]["name"], "restarted"))
+    return 0
+
+
+async def _pause(kube: Session, kind: Kind, obj: Object) -> int:
+    pauses = kube.args.words[0] == "pause"
+    name, is_paused = obj["metadata"]["name"], bool(obj["spec"].get("paused"))
+    if is_paused == pauses:
+        state = "already paused" if pauses else "not paused"
+        raise UsageError(f'{kind.resource.plural}.{kind.resource.group} "{name}" is {state}')
+    await patch_object(kube, kind, obj, {"spec": {"paused": pauses or None}})
+    kube.ctx.out(kube.release.done(kind.shown, name, "paused" if pauses else "resumed"))
+    return 0
+
+
+VERB: Final = Verb(
+    rollout,
+    {
+        **FILES,
+        "selector": SELECTOR,
+        "watch": Option("w", switch=True),
+        "timeout": Option(),
+        "to-revision": Option(),
+        "revision": Option(),
+        "all": SWITCH,
+    },
+    "kubectl rollout (status | history | undo | restart | pause | resume) TYPE/NAME [options]",
+)

@@ -1,0 +1,50 @@
+"""kubectl scale."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+from podwire.emulator.userland.shell.commands.kubectl.objects import patch_object, read_selected
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
+    FILES,
+    SELECTOR,
+    SWITCH,
+    Verb,
+)
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+
+async def scale(kube: Session) -> int:
+    """Set the number of replicas."""
+    args = kube.args
+    if "replicas" not in args.options:
+        raise UsageError('required flag(s) "replicas" not set')
+    replicas = args.number("replicas", 0)
+    if replicas < 0:
+        raise UsageError("The --replicas=COUNT flag is required, and COUNT must be greater than "
+                         "or equal to 0")  # fmt: skip
+    current = args.number("current-replicas", -1)
+    for kind, obj in await read_selected(kube):
+        found = (obj.get("spec") or {}).get("replicas")
+        if current not in (-1, found):
+            raise UsageError(f"Expected replicas to be {current}, was {found}")
+        await patch_object(kube, kind, obj, {"spec": {"replicas": replicas}}, "scale")
+        kube.ctx.out(kube.release.done(kind.shown, obj["metadata"]["name"], "scaled"))
+    return 0
+
+
+VERB: Final = Verb(
+    scale,
+    {
+        **FILES,
+        "replicas": Option(),
+        "current-replicas": Option(),
+        "selector": SELECTOR,
+        "all": SWITCH,
+    },
+    "kubectl scale --replicas=COUNT (-f FILE | TYPE NAME | TYPE/NAME)",
+)

@@ -1,0 +1,88 @@
+"""The table of kubectl's commands.
+
+A command is a module that defines ``VERB``; it is imported when it is first used.
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Mapping
+    from typing import Any
+
+    from podwire.emulator.userland.shell.commands.kubectl.session import Session
+
+VERBS: Final = {
+    "annotate": "label",
+    "api-resources": "api",
+    "api-versions": "api",
+    "apply": "apply",
+    "attach": "attach",
+    "autoscale": "autoscale",
+    "cluster-info": "clusterinfo",
+    "config": "config",
+    "cordon": "cordon",
+    "create": "create",
+    "delete": "delete",
+    "describe": "describe",
+    "drain": "cordon",
+    "edit": "edit",
+    "exec": "exec",
+    "expose": "expose",
+    "get": "get",
+    "label": "label",
+    "logs": "logs",
+    "patch": "patch",
+    "port-forward": "portforward",
+    "proxy": "proxy",
+    "replace": "replace",
+    "rollout": "rollout",
+    "run": "run",
+    "scale": "scale",
+    "set": "set",
+    "taint": "taint",
+    "uncordon": "cordon",
+    "version": "version",
+    "wait": "wait",
+}
+# Options that all commands take.
+COMMON: Final[Mapping[str, Option]] = {
+    "namespace": Option("n"),
+    "context": Option(),
+    "kubeconfig": Option(),
+    "help": Option("h", switch=True),
+    "v": Option("v"),
+    "request-timeout": Option(),
+}
+SWITCH: Final = Option(switch=True)
+# Options of the commands that read manifests, and of those that select objects by labels.
+FILES: Final[Mapping[str, Option]] = {
+    "filename": Option("f"),
+    "recursive": Option("R", switch=True),
+}
+SELECTOR: Final = Option("l")
+OUTPUT: Final = Option("o")
+
+
+class Verb(NamedTuple):
+    """A command: its options, what runs it, and its usage line.
+
+    Without ``mixed``, options end at the first operand.
+    """
+
+    run: Callable[[Session], Coroutine[Any, Any, int]]
+    options: Mapping[str, Option]
+    usage: str
+    mixed: bool = True
+
+
+def find(name: str) -> Verb | None:
+    """The command of that name, None if there is none."""
+    if name not in VERBS:
+        return None
+    verb: Verb = import_module(f"{__package__}.{VERBS[name]}").VERB
+    return verb

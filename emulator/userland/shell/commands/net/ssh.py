@@ -1,0 +1,162 @@
+"""ssh: a command or a shell on another machine, over the emulated network."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.userland.shell.context import READ_BYTES, Command, ShellContext, os_error_text
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+PORT: Final = 22
+EXIT_FAILED: Final = 255
+BANNER: Final = b"SSH-2.0-OpenSSH_7.4\r\n"
+# The key that opens other machines, in the user's home.
+KEY_FILE: Final = ".ssh/id_rsa"
+# Options whose value is the next word.
+_WITH_VALUE: Final = ("-i", "-p", "-o", "-l", "-F", "-J", "-L", "-R", "-D", "-b", "-c", "-m", "-W")
+USAGE: Final = "usage: ssh [-p port] [-i file] [user@]host [command]\n"
+
+
+async def ssh(ctx: ShellContext, argv: list[str]) -> int:
+    """Run the words after the host there, or a shell; returns the exit status."""
+    words, port = list(argv[1:]), PORT
+    while words and words[0].startswith("-"):
+        option = words.pop(0)
+        if option in _WITH_VALUE and words:
+            value = words.pop(0)
+            port = int(value) if option == "-p" and value.isdecimal() else port
+    if not words:
+        ctx.err(USAGE)
+        return EXIT_FAILED
+    host = words[0].rpartition("@")[2]
+    return await log_in(ctx, host, words[1:], port=port)
+
+
+async def log_in(
+    ctx: ShellContext, host: str, command: list[str], *, port: int = PORT, name: str = ""
+) -> int:
+    """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
+    session = _Session(ctx, host, port)
+    try:
+        async with ControlClient(f"{host}:{port}", connect=session.connect) as client:
+            status = await session.run(client, command)
+    except socket.gaierror:
+        ctx.err(f"ssh: Could not resolve hostname {host}: Name or service not known\n")
+        return EXIT_FAILED
+    except OSError as error:
+        ctx.err(f"ssh: connect to host {host} port {port}: {os_error_text(error)}\n")
+        return EXIT_FAILED
+    except PodwireError as error:
+        ctx.err(f"{name or host}: {error}\n")
+        return EXIT_FAILED
+    if ctx.send_prompt is not None and not command:
+        ctx.err(f"Connection to {name or host} closed.\n")
+    return status
+
+
+class _Session:
+    """Passes input, output, prompts, signals and edited files between two shells."""
+
+    def __init__(self, ctx: ShellContext, host: str, port: int) -> None:
+        self._ctx = ctx
+        self._host = host
+        self._port = port
+        self._to_host: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
+        self._tasks: list[asyncio.Task[None]] = []
+        # An interrupt was sent, and nothing has come since.
+        self._is_silent = False
+
+    async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Open the connection, and exchange the lines that SSH begins with."""
+        network = self._ctx.network
+        reader, writer = await network.open_connection(self._host, self._port)
+        writer.write(BANNER)
+        if not (await reader.readline()).startswith(b"SSH-"):
+            writer.close()
+            raise PodwireError("Connection closed by remote host")
+        return reader, writer
+
+    async def run(self, client: ControlClient, command: list[str]) -> int:
+        """Run a command until it ends; returns its exit status."""
+        ctx = self._ctx
+        try:
+            key = ctx.files.read(f"{ctx.env.get('HOME', '/root')}/{KEY_FILE}").decode().strip()
+        except OSError:
+            key = ""
+        asks = ctx.send_prompt is not None
+        self._tasks = [
+            asyncio.create_task(self._read_lines() if asks else self._read(), name="ssh.input"),
+            asyncio.create_task(self._pass_signals(), name="ssh.signals"),
+        ]
+        stream = client.stream(
+            "exec",
+            feed=self._feed(),
+            key=key,
+            argv=["sh", "-c", " ".join(command)] if command else ["sh"],
+            prompts=asks,
+            edits=ctx.edit is not None,
+        )
+        status = 0
+        try:
+            async with contextlib.aclosing(stream):
+                async for item in stream:
+                    self._is_silent = False
+                    status = await self._take(item, status)
+        finally:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+        return status
+
+    async def _take(self, item: dict[str, Any], status: int) -> int:
+        ctx = self._ctx
+        if "prompt" in item and ctx.send_prompt is not None:
+            await ctx.send_prompt(item["prompt"])
+        elif "edit" in item and ctx.edit is not None:
+            edited = await ctx.edit(item["program"], item["edit"], item["data"])
+            self._to_host.put_nowait({"edited": edited})
+        elif "fd" in item:
+            stream = ctx.stderr if item["fd"] == 2 else ctx.stdout
+            stream.write(item["data"])
+            await stream.drain()
+        return int(item.get("exit", status))
+
+    async def _feed(self) -> AsyncIterator[object]:
+        while True:
+            yield await self._to_host.get()
+
+    async def _read(self) -> None:
+        """Pass the input on as it comes."""
+        stdin = self._ctx.stdin
+        while data := b"" if stdin is None else await stdin.read(READ_BYTES):
+            self._to_host.put_nowait({"stdin": data})
+        self._to_host.put_nowait({"stdin": b""})
+
+    async def _read_lines(self) -> None:
+        """Pass each line on; one comes only when the other shell has asked for it."""
+        stdin = self._ctx.stdin
+        assert stdin is not None
+        while True:
+            self._to_host.put_nowait({"stdin": await stdin.readline()})
+
+    async def _pass_signals(self) -> None:
+        """Pass Ctrl-C on; a second one ends a session that no longer answers."""
+        interrupt = self._ctx.interrupt
+        while True:
+            await interrupt.wait()
+            interrupt.clear()
+            if self._is_silent:
+                self._tasks[0].cancel()
+                raise ConnectionAbortedError
+            self._is_silent = True
+            self._to_host.put_nowait({"signal": "INT"})
+
+
+COMMAND: Final = Command(ssh, usage=USAGE, in_images=("netshoot",))

@@ -1,0 +1,36 @@
+"""ipset."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
+from podwire.emulator.userland.shell.commands.netfilter.iptables import print_result
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.input import read_input
+
+
+async def ipset(ctx: ShellContext, argv: list[str]) -> int:
+    """Run one command, or with ``restore`` those on standard input or in a file."""
+    words, text = list(argv[1:]), ""
+    path = ""
+    for option in ("-file", "-f", "--file"):
+        if option in words[:-1]:
+            at = words.index(option)
+            path = words[at + 1]
+            del words[at : at + 2]
+    if "restore" in words or "-R" in words:
+        try:
+            data = (
+                ctx.files.read(ctx.path(path))
+                if path
+                else b"".join([part async for part in read_input(ctx, (), "ipset")])
+            )
+        except OSError as error:
+            ctx.err(f"ipset v7.17: Cannot open {path}: {os_error_text(error)}\n")
+            return 1
+        text = data.decode("utf-8", "replace")
+    return print_result(ctx, run_ipset(ctx.ns.netfilter.sets, words, text))
+
+
+COMMAND: Final = Command(ipset, usage="ipset COMMAND [SETNAME] [ENTRY]", interruptible=True)

@@ -1,0 +1,36 @@
+"""iptables, iptables-nft and iptables-legacy."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.stack.netfilter.iptables.listing import ERA_2017, MODERN
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
+from podwire.emulator.userland.shell.context import Command, ShellContext
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.netfilter.iptables.listing import Style
+    from podwire.emulator.net.stack.netfilter.result import CommandResult
+
+
+def style_of(ctx: ShellContext) -> Style:
+    """The output format of the context's era."""
+    return MODERN if ctx.era == "modern" else ERA_2017
+
+
+def print_result(ctx: ShellContext, result: CommandResult) -> int:
+    """Print the output of a tool and return its exit status."""
+    ctx.out(result.stdout)
+    ctx.err(result.stderr)
+    return result.exit_code
+
+
+async def iptables(ctx: ShellContext, argv: list[str]) -> int:
+    """Run one command on the tables of the network namespace."""
+    return print_result(ctx, run_iptables(ctx.ns.netfilter, argv[1:], style=style_of(ctx)))
+
+
+COMMAND: Final = Command(
+    iptables,
+    usage="iptables [-t TABLE] COMMAND [RULE]",
+)

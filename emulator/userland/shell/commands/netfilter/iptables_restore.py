@@ -1,0 +1,35 @@
+"""iptables-restore."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_restore
+from podwire.emulator.userland.shell.commands.netfilter.iptables import print_result, style_of
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.input import read_input
+
+
+async def iptables_restore(ctx: ShellContext, argv: list[str]) -> int:
+    """Load rules from standard input, or from the file in the last argument."""
+    words = list(argv[1:])
+    if words and not words[-1].startswith("-") and words[-1].startswith("/"):
+        path = words.pop()
+        try:
+            data = ctx.files.read(ctx.path(path))
+        except OSError as error:
+            ctx.err(f"Can't open {path}: {os_error_text(error)}\n")
+            return 1
+    else:
+        data = b"".join([part async for part in read_input(ctx, (), "iptables-restore")])
+    text = data.decode("utf-8", "replace")
+    return print_result(
+        ctx, run_iptables_restore(ctx.ns.netfilter, words, text, style=style_of(ctx))
+    )
+
+
+COMMAND: Final = Command(
+    iptables_restore,
+    usage="iptables-restore [-n] [-T TABLE] [FILE]",
+    interruptible=True,
+)

@@ -1,0 +1,17 @@
+"""nft."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.net.stack.netfilter.nftables.command import run_nft
+from podwire.emulator.userland.shell.commands.netfilter.iptables import print_result
+from podwire.emulator.userland.shell.context import Command, ShellContext
+
+
+async def nft(ctx: ShellContext, argv: list[str]) -> int:
+    """List, flush or delete the tables of nftables."""
+    return print_result(ctx, run_nft(ctx.ns.netfilter, argv[1:]))
+
+
+COMMAND: Final = Command(nft, usage="nft [-t] list ruleset")

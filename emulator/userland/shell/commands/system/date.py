@@ -1,0 +1,112 @@
+"""date, in UTC."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from typing import Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+
+_RELATIVE = re.compile(
+    r"([-+]?)\s*(\d{1,9})\s*(second|sec|minute|min|hour|day|week|month|year)s?(\s+ago)?\b"
+)
+_DAYS: Final = {"now": 0, "today": 0, "yesterday": -1, "tomorrow": 1}
+_SECONDS: Final = {
+    "second": 1, "sec": 1, "minute": 60, "min": 60, "hour": 3600, "day": 86400, "week": 604800,
+}  # fmt: skip
+_ISO: Final = {
+    "": "%Y-%m-%d", "date": "%Y-%m-%d", "hours": "%Y-%m-%dT%H+00:00",
+    "minutes": "%Y-%m-%dT%H:%M+00:00", "seconds": "%Y-%m-%dT%H:%M:%S+00:00",
+    "ns": "%Y-%m-%dT%H:%M:%S,%N+00:00",
+}  # fmt: skip
+
+
+async def date(ctx: ShellContext, argv: list[str]) -> int:
+    """Print the time of the cluster's clock, or another one, in a format."""
+    now = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
+    moment, form = now, ""
+    words = list(argv[1:])
+    while words:
+        word = words.pop(0)
+        if word.startswith("+"):
+            form = word[1:]
+        elif word in ("-u", "--utc", "--universal"):
+            continue
+        elif word.startswith(("-I", "--iso-8601")):
+            form = _ISO.get(word.removeprefix("-I").partition("=")[2] or word[2:], "")
+            form = form or _ISO["seconds" if "sec" in word else ""]
+        elif word in ("-R", "--rfc-2822", "--rfc-email"):
+            form = "%a, %d %b %Y %H:%M:%S +0000"
+        elif word.startswith(("-d", "--date=")):
+            text = word.partition("=")[2] if word.startswith("--") else word[2:]
+            text = text or (words.pop(0) if words else "")
+            try:
+                moment = _parse(text, now)
+            except (UsageError, ValueError, OverflowError):
+                ctx.err(f"date: invalid date '{text}'\n")
+                return 1
+        elif word == "-r" and words:
+            try:
+                changed = ctx.files.mtime(ctx.path(words[0]))
+            except OSError as error:
+                ctx.err(f"date: {words[0]}: {os_error_text(error)}\n")
+                return 1
+            moment = datetime.datetime.fromtimestamp(changed, datetime.UTC)
+            del words[0]
+        elif word.replace(".", "").isdigit():
+            ctx.err("date: cannot set date: Operation not permitted\n")
+            return 1
+        else:
+            ctx.err(f"date: invalid date '{word}'\n")
+            return 1
+    ctx.out(_formatted(moment, form or "%a %b %e %H:%M:%S UTC %Y") + "\n")
+    return 0
+
+
+def _formatted(moment: datetime.datetime, form: str) -> str:
+    """``strftime`` with what the C library and GNU add."""
+
+    def convert(found: re.Match[str]) -> str:
+        flag, letter = found.groups()
+        match letter:
+            case "N":
+                return f"{moment.microsecond * 1000:09d}"[: int(flag) if flag.isdigit() else 9]
+            case "s":
+                return str(int(moment.timestamp()))
+            case "z" | "Z":
+                return "+0000" if letter == "z" else "UTC"
+            case "%":
+                return "%"
+        text = moment.strftime(f"%{letter}")
+        return (text.lstrip("0 ") or "0") if flag == "-" else text
+
+    return re.sub(r"%([-_0-9]?)([a-zA-Z%])", convert, form)
+
+
+def _parse(text: str, now: datetime.datetime) -> datetime.datetime:
+    """A time such as ``@0``, ``2018-05-09 10:00``, ``yesterday`` or ``2 hours ago``."""
+    if re.fullmatch(r"@-?\d{1,12}(\.\d{1,9})?", text):
+        return datetime.datetime.fromtimestamp(float(text[1:]), datetime.UTC)
+    rest, moment = text.strip(), now
+    for sign, count, unit, ago in _RELATIVE.findall(rest):
+        number = -int(count) if (sign == "-") != bool(ago) else int(count)
+        if unit in _SECONDS:
+            moment += datetime.timedelta(seconds=number * _SECONDS[unit])
+        else:
+            months = moment.year * 12 + moment.month - 1 + number * (12 if unit == "year" else 1)
+            moment = moment.replace(year=months // 12, month=months % 12 + 1)
+    rest = _RELATIVE.sub("", rest).strip()
+    if rest in _DAYS:
+        return moment + datetime.timedelta(days=_DAYS[rest])
+    if not rest:
+        return moment
+    if re.fullmatch(r"\d\d?:\d\d(:\d\d)?", rest):
+        rest = f"{now:%Y-%m-%d} {rest:0>5}"
+    base = datetime.datetime.fromisoformat(rest.removesuffix(" UTC"))
+    base = base if base.tzinfo else base.replace(tzinfo=datetime.UTC)
+    return base.astimezone(datetime.UTC) + (moment - now)
+
+
+COMMAND: Final = Command(date, usage="date [-u] [-d TIME] [-I[SPEC]|-R] [+FORMAT]")

@@ -1,0 +1,43 @@
+"""id: root, the one user of a machine, or the number that a pod runs as."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.prompt import user_of
+
+# The numbers of users in CoreOS' and CentOS' images; the first one of a machine has 1000.
+_NUMBERS: Final = {"root": 0, "core": 500}
+
+
+async def identity(ctx: ShellContext, argv: list[str]) -> int:
+    """Print the user and its groups, or with -u, -g or -G only numbers, with -n names."""
+    letters = "".join(word[1:] for word in argv[1:] if word.startswith("-"))
+    user = user_of(ctx)
+    if ctx.uid or any(ctx.groups):
+        names = {0: "root"}
+        uid, groups = ctx.uid, ctx.groups
+        gid = groups[0]
+    else:
+        uid = gid = _NUMBERS.get(user, 1000)
+        names, groups = {uid: user}, (uid,)
+
+    # Linux keeps them sorted.
+    groups = tuple(sorted({*groups}))
+
+    def shown(number: int) -> str:
+        return f"{number}({names[number]})" if number in names else str(number)
+
+    for letter, numbers in (("u", (uid,)), ("g", (gid,)), ("G", groups)):
+        if letter in letters:
+            texts = (names.get(each, each) if "n" in letters else each for each in numbers)
+            ctx.out(" ".join(map(str, texts)) + "\n")
+            return 0
+    more = ",10(wheel)" if user != "root" and not ctx.uid else ""
+    listed = ",".join(map(shown, groups))
+    ctx.out(f"uid={shown(uid)} gid={shown(gid)} groups={listed}{more}\n")
+    return 0
+
+
+COMMAND: Final = Command(identity, usage="id [-ugGn]")

@@ -1,0 +1,87 @@
+"""apt, apk and yum, as far as the emulator has the programs of a package.
+
+Nothing is downloaded: installing makes commands available to the container until it restarts.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext
+
+# The commands of packages, by their names in Debian, Alpine and CentOS.
+_PACKAGES: Final = {
+    "curl": "curl",
+    "wget": "wget",
+    "dnsutils bind9-dnsutils bind9-host bind-tools bind-utils": "dig host nslookup",
+    "iputils-ping iputils inetutils-ping": "ping",
+    "iputils-tracepath": "tracepath",
+    "iproute2 iproute": "ip ss bridge",
+    "net-tools": "ifconfig netstat route arp",
+    "netcat netcat-openbsd netcat-traditional nmap-ncat ncat busybox-extras": "nc telnet",
+    "telnet inetutils-telnet": "telnet",
+    "tcpdump": "tcpdump",
+    "traceroute": "traceroute",
+    "procps procps-ng": "ps free pgrep pkill uptime watch",
+    "apache2-utils httpd-tools": "ab",
+    "httping": "httping",
+    "iptables": "iptables iptables-save iptables-restore",
+    "less": "less more",
+    "gawk mawk": "awk",
+    "bash": "bash",
+    "ca-certificates gnupg apt-transport-https": "",
+    "coreutils findutils diffutils grep sed tar gzip": "",
+}
+_COMMANDS: Final = {
+    package: commands.split() for names, commands in _PACKAGES.items() for package in names.split()
+}
+# What apt, apk and yum return for an unknown package.
+_NOT_FOUND: Final = {"apt": 100, "apk": 1, "yum": 1}
+_INSTALL: Final = ("install", "add")
+_WITHOUT_EFFECT: Final = (
+    "update", "upgrade", "clean", "autoclean", "autoremove", "makecache", "remove", "purge", "del"
+)  # fmt: skip
+
+
+async def manage(ctx: ShellContext, argv: list[str]) -> int:
+    """``update`` and ``install`` of all three, and ``apk add``."""
+    tool = {"apt-get": "apt", "dnf": "yum", "microdnf": "yum"}.get(argv[0], argv[0])
+    verb, *packages = [word for word in argv[1:] if not word.startswith("-")] or [""]
+    if verb in _WITHOUT_EFFECT:
+        ctx.out("Reading package lists... Done\n" if tool == "apt" and verb == "update" else "")
+        return 0
+    if verb not in _INSTALL:
+        ctx.err(f"{argv[0]}: {verb or 'no command'}: only 'update' and 'install' are emulated\n")
+        return 1
+    packages = [package.partition("=")[0] for package in packages]
+    unknown = [package for package in packages if package not in _COMMANDS]
+    if unknown:
+        for package in unknown:
+            ctx.err(_missing(tool, package))
+        known = ", ".join(names.split()[0] for names, commands in _PACKAGES.items() if commands)
+        ctx.err(f"Podwire does not download packages; available: {known}\n")
+        return _NOT_FOUND[tool]
+    for number, package in enumerate(packages, 1):
+        ctx.commands.install(_COMMANDS[package])
+        if tool == "apt":
+            ctx.out(f"Setting up {package} ...\n")
+        elif tool == "apk":
+            ctx.out(f"({number}/{len(packages)}) Installing {package}\n")
+    ctx.out({"apt": "", "apk": "OK\n", "yum": "Complete!\n"}[tool])
+    return 0
+
+
+def _missing(tool: str, package: str) -> str:
+    if tool == "apt":
+        return f"E: Unable to locate package {package}\n"
+    if tool == "yum":
+        return f"No package {package} available.\n"
+    return f"ERROR: unable to select packages:\n  {package} (no such package)\n"
+
+
+COMMAND: Final = Command(
+    manage,
+    usage="apt-get update | install [-y] PACKAGE...",
+    on_node=False,
+    in_images=("gnu", "alpine", "netshoot", "network-multitool", "curl"),
+)

@@ -1,0 +1,36 @@
+"""sleep, also ``sleep infinity``."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext
+
+# The suffixes of both coreutils and busybox.
+_UNITS = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+async def sleep(ctx: ShellContext, argv: list[str]) -> int:
+    """Wait; returns 130 if SIGINT comes first."""
+    if len(argv) < 2:
+        ctx.err("sleep: missing operand\n")
+        return 1
+    total = 0.0
+    for word in argv[1:]:
+        match = re.fullmatch(r"(\d+(?:\.\d*)?|\.\d+)([smhd]?)", word)
+        if match is None and word not in ("infinity", "inf"):
+            ctx.err(f"sleep: invalid time interval ‘{word}’\n")
+            return 1
+        total += float("inf") if match is None else float(match[1]) * _UNITS[match[2]]
+    await ctx.stdout.drain()
+    try:
+        async with asyncio.timeout(None if total == float("inf") else total):
+            await ctx.interrupt.wait()
+    except TimeoutError:
+        return 0
+    return 130
+
+
+COMMAND: Final = Command(sleep, usage="sleep N[smhd]...")

@@ -1,0 +1,21 @@
+"""whoami."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.prompt import user_of
+
+
+async def whoami(ctx: ShellContext, argv: list[str]) -> int:
+    """Print the user's name."""
+    if ctx.uid:
+        name = "unknown uid" if ctx.style == "busybox" else "cannot find name for user ID"
+        ctx.err(f"whoami: {name} {ctx.uid}\n")
+        return 1
+    ctx.out(f"{user_of(ctx)}\n")
+    return 0
+
+
+COMMAND: Final = Command(whoami, usage="whoami")

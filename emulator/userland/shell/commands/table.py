@@ -1,0 +1,234 @@
+"""The table of commands.
+
+A command is a module that defines ``COMMAND``.  For example, ``text/rev.py``::
+
+    from typing import Final
+
+    from podwire.emulator.userland.shell.context import Command, ShellContext
+    from podwire.emulator.userland.shell.input import input_lines
+
+
+    async def rev(ctx: ShellContext, argv: list[str]) -> int:
+        async for line in input_lines(ctx, argv[1:], "rev"):
+            ctx.out(line[::-1] + "\\n")
+        return ctx.status
+
+
+    COMMAND: Final = Command(rev, usage="rev [FILE]...", interruptible=True)
+
+To add a command, write its module and add a line to ``COMMANDS`` for each of its names; ``argv[0]``
+is the name that was used.  A command gets everything it needs from ``ctx``: network namespace,
+files, clock, streams.  ``ctx.style`` tells whether to behave like the GNU or the busybox version;
+``run_command`` runs another command.  ``on_node`` and ``in_images`` of ``Command`` select the nodes
+and images that have it; a command of only one image can also be in that image's ``commands``.
+Transcripts in tests/unit/shell/transcripts test the output.
+"""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from podwire.emulator.userland.shell.context import Command
+
+COMMANDS: Final = {
+    "dd": "files.dd",
+    "ls": "files.ls",
+    "mkdir": "files.mkdir",
+    "pwd": "files.pwd",
+    "rm": "files.rm",
+    "rmdir": "files.rmdir",
+    "tar": "files.tar",
+    "touch": "files.touch",
+    "vi": "files.vi",
+    "vim": "files.vi",
+    "nano": "files.vi",
+    "basename": "files.basename",
+    "dirname": "files.basename",
+    "chmod": "files.chmod",
+    "chgrp": "files.chmod",
+    "chown": "files.chmod",
+    "cp": "files.cp",
+    "mv": "files.cp",
+    "find": "files.find",
+    "gzip": "files.gzip",
+    "gunzip": "files.gzip",
+    "zcat": "files.gzip",
+    "mktemp": "files.mktemp",
+    "dig": "dns.dig",
+    "getent": "dns.getent",
+    "host": "dns.host",
+    "nslookup": "dns.nslookup",
+    "etcdctl": "etcd.etcdctl",
+    "ab": "http.ab",
+    "curl": "http.curl",
+    "httping": "http.httping",
+    "wget": "http.wget",
+    "ip": "ip.ip",
+    "kubectl": "kubectl.kubectl",
+    "arp": "net.arp",
+    "brctl": "net.brctl",
+    "bridge": "net.bridge",
+    "ifconfig": "net.ifconfig",
+    "nc": "net.nc",
+    "ncat": "net.nc",
+    "netstat": "net.netstat",
+    "ping": "net.ping",
+    "route": "net.route",
+    "ss": "net.ss",
+    "ssh": "net.ssh",
+    "sysctl": "net.sysctl",
+    "tcpdump": "net.tcpdump",
+    "tracepath": "net.tracepath",
+    "traceroute": "net.traceroute",
+    "vagrant": "net.vagrant",
+    "conntrack": "netfilter.conntrack",
+    "ipset": "netfilter.ipset",
+    "iptables": "netfilter.iptables",
+    "iptables-nft": "netfilter.iptables",
+    "iptables-legacy": "netfilter.iptables",
+    "iptables-restore": "netfilter.iptables_restore",
+    "iptables-save": "netfilter.iptables_save",
+    "nft": "netfilter.nft",
+    "apk": "system.packages",
+    "apt": "system.packages",
+    "apt-get": "system.packages",
+    "dnf": "system.packages",
+    "microdnf": "system.packages",
+    "yum": "system.packages",
+    "busybox": "system.busybox",
+    "command": "system.command",
+    "date": "system.date",
+    "env": "system.env",
+    "false": "system.false",
+    "hostname": "system.hostname",
+    "id": "system.id",
+    "printenv": "system.printenv",
+    "kill": "system.kill",
+    "ps": "system.ps",
+    "sh": "system.sh",
+    "ash": "system.sh",
+    "bash": "system.sh",
+    "sleep": "system.sleep",
+    "su": "system.su",
+    "sudo": "system.sudo",
+    "nohup": "system.sudo",
+    "test": "system.test",
+    "[": "system.test",
+    "timeout": "system.timeout",
+    "true": "system.true",
+    "uname": "system.uname",
+    "which": "system.which",
+    "whoami": "system.whoami",
+    "watch": "system.watch",
+    "awk": "text.awk",
+    "gawk": "text.awk",
+    "mawk": "text.awk",
+    "cat": "text.cat",
+    "md5sum": "text.checksum",
+    "sha1sum": "text.checksum",
+    "sha256sum": "text.checksum",
+    "sha512sum": "text.checksum",
+    "echo": "text.echo",
+    "grep": "text.grep",
+    "egrep": "text.grep",
+    "fgrep": "text.grep",
+    "head": "text.head",
+    "column": "text.column",
+    "paste": "text.paste",
+    "printf": "text.printf",
+    "sed": "text.sed",
+    "seq": "text.seq",
+    "sort": "text.sort",
+    "tail": "text.tail",
+    "tee": "text.tee",
+    "tr": "text.tr",
+    "uniq": "text.uniq",
+    "wc": "text.wc",
+    "xargs": "text.xargs",
+    "yes": "text.yes",
+    "base64": "text.base64",
+    "cut": "text.cut",
+    "expr": "text.expr",
+    "nl": "text.nl",
+    "od": "text.od",
+    "hexdump": "text.od",
+    "xxd": "text.od",
+    "rev": "text.rev",
+    "tac": "text.rev",
+    "diff": "text.diff",
+    "cmp": "text.diff",
+    "comm": "text.diff",
+    "less": "text.more",
+    "more": "text.more",
+    "fold": "text.fold",
+    "shuf": "text.fold",
+    "realpath": "files.realpath",
+    "readlink": "files.realpath",
+    "stat": "files.stat",
+    "du": "files.stat",
+    "nproc": "system.machine",
+    "uptime": "system.machine",
+    "free": "system.machine",
+    "df": "system.machine",
+    "pidof": "system.pgrep",
+    "pgrep": "system.pgrep",
+    "pkill": "system.pgrep",
+    "killall": "system.pgrep",
+    "clear": "system.terminal",
+    "reset": "system.terminal",
+    "tty": "system.terminal",
+    "stty": "system.terminal",
+    "sync": "system.terminal",
+    "telnet": "net.telnet",
+}
+
+
+class Commands:
+    """The commands of a node or image, by name.
+
+    A command is imported when it is first used, so that others need no memory.
+    """
+
+    def __init__(
+        self,
+        is_available: Callable[[Command], bool],
+        extra: Mapping[str, Command] | None = None,
+        installed: set[str] | None = None,
+    ) -> None:
+        """``is_available`` selects from the table; ``extra`` commands override those there.
+
+        ``installed`` are names that were added later.
+        """
+        self._is_available = is_available
+        self._extra = extra or {}
+        self._installed = set[str]() if installed is None else installed
+
+    def install(self, names: Iterable[str]) -> None:
+        """Make commands of the table available."""
+        self._installed |= set(names)
+
+    def find(self, name: str) -> Command | None:
+        """The command of this name, or None."""
+        if name in self._extra or name not in COMMANDS:
+            return self._extra.get(name)
+        command: Command = import_module(f"{__package__}.{COMMANDS[name]}").COMMAND
+        return command if name in self._installed or self._is_available(command) else None
+
+
+def node_commands(extra: Mapping[str, Command] | None = None) -> Commands:
+    """The commands of a node; ``extra`` are those of its pod network."""
+    return Commands(lambda command: command.on_node, extra)
+
+
+def image_commands(
+    words: Iterable[str],
+    extra: Mapping[str, Command] | None = None,
+    installed: set[str] | None = None,
+) -> Commands:
+    """The commands of an image; ``words`` are its style and name, as in ``Command.in_images``."""
+    wanted = frozenset(words)
+    return Commands(lambda command: not wanted.isdisjoint(command.in_images), extra, installed)

@@ -1,0 +1,85 @@
+"""cut."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.input import input_lines, split_options
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+_RANGE = re.compile(r"(\d{0,9})(-?)(\d{0,9})")
+
+
+def _ranges(text: str) -> list[tuple[int, int]]:
+    """(first index, index after the last) for each part of a list such as ``1,3-5,7-``."""
+    found: list[tuple[int, int]] = []
+    for part in text.split(","):
+        match = _RANGE.fullmatch(part)
+        if match is None or part in ("", "-"):
+            raise UsageError(f"invalid list '{text}'")
+        first = int(match[1] or 1)
+        last = int(match[3] or 10**9) if match[2] else first
+        if not 0 < first <= last:
+            raise UsageError(f"invalid list '{text}'")
+        found.append((first - 1, last))
+    return sorted(found)
+
+
+def _chosen(items: Sequence[str], ranges: list[tuple[int, int]]) -> Iterator[str]:
+    at = 0
+    for first, end in ranges:
+        yield from items[max(first, at) : end]
+        at = max(at, end)
+
+
+async def cut(ctx: ShellContext, argv: list[str]) -> int:
+    """Print some fields, characters or bytes of each line."""
+    names: list[str] = []
+    kind, chosen, delimiter, output, only_delimited = "", "", "\t", None, False
+    words = [argv[0]]
+    for word in argv[1:]:
+        if word.startswith("--output-delimiter="):
+            output = word.partition("=")[2]
+        elif word == "--complement":
+            raise UsageError("--complement is not supported")
+        else:
+            words.append(word)
+    for letter, value in split_options(words, "fcbd"):
+        match letter:
+            case "":
+                names.append(value)
+            case "d":
+                delimiter = value
+            case "s":
+                only_delimited = True
+            case "f" | "c" | "b":
+                kind, chosen = letter, value
+            case "n":
+                pass
+            case _:
+                raise UsageError(f"invalid option -- '{letter}'")
+    if not kind:
+        raise UsageError("expected a list of bytes, characters, or fields")
+    if len(delimiter) != 1:
+        raise UsageError("the delimiter must be a single character")
+    ranges = _ranges(chosen)
+    async for line in input_lines(ctx, names, "cut"):
+        if kind != "f":
+            ctx.out("".join(_chosen(line, ranges)) + "\n")
+        elif delimiter in line:
+            fields = _chosen(line.split(delimiter), ranges)
+            ctx.out((delimiter if output is None else output).join(fields) + "\n")
+        elif not only_delimited:
+            ctx.out(line + "\n")
+        await ctx.stdout.drain()
+    return ctx.status
+
+
+COMMAND: Final = Command(
+    cut, usage="cut [-d DELIMITER] [-s] -f LIST|-c LIST|-b LIST [FILE]...", interruptible=True
+)

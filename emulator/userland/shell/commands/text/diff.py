@@ -1,0 +1,106 @@
+"""diff, cmp and comm: how two files differ."""
+
+from __future__ import annotations
+
+import difflib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.input import all_lines, split_options
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+# The time to compare grows with the square of what differs.
+MAX_LINES: Final = 20_000
+
+
+async def diff(ctx: ShellContext, argv: list[str]) -> int:
+    """Compare two files; 0 if they are the same, 1 if not, 2 if one cannot be read."""
+    flags, names = set[str](), list[str]()
+    for letter, value in split_options(argv, "U"):
+        if letter:
+            flags.add(letter)
+        else:
+            names.append(value)
+    if len(names) != 2:
+        ctx.err(f"{argv[0]}: missing operand after '{argv[-1]}'\n")
+        return 2
+    files = []
+    for name in names:
+        files.append(await all_lines(ctx, [name], argv[0]))
+        if ctx.status:
+            return 2
+    one, other = files
+    if argv[0] == "comm":
+        _print_common(ctx, one, other, flags)
+        return 0
+    if one == other:
+        return 0
+    if argv[0] == "cmp":
+        if "s" not in flags:
+            ctx.out(_first_difference(names, one, other))
+        return 1
+    if "q" in flags:
+        ctx.out(f"Files {names[0]} and {names[1]} differ\n")
+        return 1
+    if max(map(len, files)) > MAX_LINES:
+        raise UsageError(f"{argv[0]}: files of more than {MAX_LINES} lines are not compared")
+    # busybox has only the unified format.
+    if ctx.style == "busybox" or flags & {"u", "U"}:
+        lines: Iterator[str] = difflib.unified_diff(one, other, names[0], names[1], lineterm="")
+    else:
+        lines = _normal(one, other)
+    ctx.out("".join(f"{line}\n" for line in lines))
+    return 1
+
+
+def _first_difference(names: list[str], one: list[str], other: list[str]) -> str:
+    left, right = ("\n".join([*lines, ""]) for lines in (one, other))
+    size = min(len(left), len(right))
+    at = next((at for at in range(size) if left[at] != right[at]), None)
+    if at is None:
+        shorter = names[len(right) < len(left)]
+        return f"cmp: EOF on {shorter}\n"
+    line = left.count("\n", 0, at) + 1
+    return f"{names[0]} {names[1]} differ: char {at + 1}, line {line}\n"
+
+
+def _normal(one: list[str], other: list[str]) -> Iterator[str]:
+    """The format without options: ``1c1``, ``< old``, ``---``, ``> new``."""
+    for tag, first, last, begin, end in difflib.SequenceMatcher(
+        None, one, other, autojunk=False
+    ).get_opcodes():
+        if tag == "equal":
+            continue
+        left = _span(first, last) if last > first else str(first)
+        right = _span(begin, end) if end > begin else str(begin)
+        yield f"{left}{ {'replace': 'c', 'delete': 'd', 'insert': 'a'}[tag] }{right}"
+        yield from (f"< {line}" for line in one[first:last])
+        if tag == "replace":
+            yield "---"
+        yield from (f"> {line}" for line in other[begin:end])
+
+
+def _span(first: int, last: int) -> str:
+    return str(first + 1) if last == first + 1 else f"{first + 1},{last}"
+
+
+def _print_common(ctx: ShellContext, one: list[str], other: list[str], flags: set[str]) -> None:
+    """``comm``: lines only in the first, only in the second, in both, in three columns."""
+    left, right = list(one), list(other)
+    while left or right:
+        if not right or (left and left[0] < right[0]):
+            column, line = 1, left.pop(0)
+        elif not left or right[0] < left[0]:
+            column, line = 2, right.pop(0)
+        else:
+            column, line = 3, left.pop(0)
+            right.pop(0)
+        if str(column) not in flags:
+            before = [each for each in range(1, column) if str(each) not in flags]
+            ctx.out("\t" * len(before) + line + "\n")
+
+
+COMMAND: Final = Command(diff, usage="diff [-uq] FILE FILE", interruptible=True)

@@ -1,0 +1,64 @@
+"""fold and shuf."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
+from podwire.emulator.userland.shell.input import all_lines, input_lines, split_options
+
+# Numbers that ``shuf -i`` draws from.
+MAX_NUMBERS: Final = 1_000_000
+
+
+async def fold(ctx: ShellContext, argv: list[str]) -> int:
+    """Cut lines to a width, or put them in another order."""
+    if argv[0] == "shuf":
+        return await _shuf(ctx, argv)
+    options, names = dict[str, str](), list[str]()
+    for letter, value in split_options(argv, "w"):
+        if letter:
+            options[letter] = value
+        else:
+            names.append(value)
+    width = whole_number(options.get("w", "80"))
+    if not width:
+        ctx.err(f"fold: invalid number of columns: '{options.get('w')}'\n")
+        return 1
+    async for line in input_lines(ctx, names, "fold"):
+        rest = line
+        while len(rest) > width:
+            blank = rest.rfind(" ", 0, width) + 1 if "s" in options else 0
+            ctx.out(rest[: blank or width] + "\n")
+            rest = rest[blank or width :]
+        ctx.out(rest + "\n")
+        await ctx.stdout.drain()
+    return ctx.status
+
+
+async def _shuf(ctx: ShellContext, argv: list[str]) -> int:
+    options, names = dict[str, str](), list[str]()
+    for letter, value in split_options(argv, "in"):
+        if letter:
+            options[letter] = value
+        else:
+            names.append(value)
+    ctx.status = 0
+    if "i" in options:
+        low, _, high = options["i"].partition("-")
+        first, last = whole_number(low), whole_number(high)
+        if first is None or last is None or not 0 <= last - first < MAX_NUMBERS:
+            ctx.err(f"shuf: invalid input range: '{options['i']}'\n")
+            return 1
+        lines = [str(number) for number in range(first, last + 1)]
+    elif "e" in options:
+        lines = names
+    else:
+        lines = await all_lines(ctx, names, "shuf")
+    ctx.rng.shuffle(lines)
+    count = whole_number(options["n"]) if "n" in options else len(lines)
+    ctx.out("".join(f"{line}\n" for line in lines[:count]))
+    return ctx.status
+
+
+COMMAND: Final = Command(fold, usage="fold [-s] [-w WIDTH] [FILE]...", interruptible=True)

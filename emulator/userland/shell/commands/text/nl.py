@@ -1,0 +1,38 @@
+"""nl."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
+from podwire.emulator.userland.shell.input import input_lines, split_options
+
+
+async def nl(ctx: ShellContext, argv: list[str]) -> int:
+    """Number the lines; without -b a, empty ones have no number."""
+    names: list[str] = []
+    values = {"b": "t", "w": "6", "s": "\t", "v": "1", "i": "1"}
+    for letter, value in split_options(argv, "bwsvi"):
+        if not letter:
+            names.append(value)
+        elif letter in values:
+            values[letter] = value
+        else:
+            raise UsageError(f"invalid option -- '{letter}'")
+    width, number, step = (whole_number(values[letter]) for letter in "wvi")
+    if width is None or number is None or step is None or width > 1000:
+        raise UsageError("invalid number")
+    async for line in input_lines(ctx, names, "nl"):
+        if values["b"] == "a" or (values["b"] == "t" and line):
+            ctx.out(f"{number:{width}d}{values['s']}{line}\n")
+            number += step
+        else:
+            ctx.out(f"{' ' * (width + len(values['s']))}{line}\n")
+        await ctx.stdout.drain()
+    return ctx.status
+
+
+COMMAND: Final = Command(
+    nl, usage="nl [-b a|t|n] [-w WIDTH] [-s SEPARATOR] [-v START] [FILE]...", interruptible=True
+)

@@ -1,0 +1,23 @@
+"""rev and tac: lines from right to left, and from the last to the first."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.input import all_lines, input_lines
+
+
+async def rev(ctx: ShellContext, argv: list[str]) -> int:
+    """Print the lines in the other direction."""
+    if argv[0] == "tac":
+        lines = await all_lines(ctx, argv[1:], "tac")
+        ctx.out("".join(f"{line}\n" for line in reversed(lines)))
+        return ctx.status
+    async for line in input_lines(ctx, argv[1:], "rev"):
+        ctx.out(line[::-1] + "\n")
+        await ctx.stdout.drain()
+    return ctx.status
+
+
+COMMAND: Final = Command(rev, usage="rev [FILE]...", interruptible=True)

@@ -1,0 +1,162 @@
+"""sort."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.input import all_lines, split_options
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+_KEY = re.compile(r"(\d{1,9})(?:\.(\d{1,9}))?([bdfghiMnrV]*)")
+_NUMBER = re.compile(r"\s*(-?(?:\d+(?:\.\d*)?|\.\d+))([kKMGTP]?)", re.ASCII)
+_FIELD = re.compile(r"\s*[^\s]+")
+_UNITS: Final = " KMGTP"
+_MONTHS: Final = [
+    "JAN",
+    "FEB",
+    "MAR",
+    "APR",
+    "MAY",
+    "JUN",
+    "JUL",
+    "AUG",
+    "SEP",
+    "OCT",
+    "NOV",
+    "DEC",
+]
+
+
+class _Key(NamedTuple):
+    """A part of a line: from a field and character to another; 0 is the line's or field's end."""
+
+    first: int
+    first_char: int
+    last: int
+    last_char: int
+    flags: str
+
+
+def _key(text: str, flags: str) -> _Key:
+    begin, comma, end = text.partition(",")
+    first, last = _KEY.fullmatch(begin), _KEY.fullmatch(end) if comma else None
+    if first is None or (comma and last is None) or int(first[1]) < 1:
+        raise UsageError(f"invalid key: '{text}'")
+    own = first[3] + (last[3] if last else "")
+    ends = (int(last[1]), int(last[2] or 0)) if last else (0, 0)
+    return _Key(int(first[1]), int(first[2] or 1), *ends, own or flags)
+
+
+def _part(line: str, key: _Key, separator: str) -> str:
+    """The part of a line that a key names."""
+    if separator:
+        fields = [each + separator for each in line.split(separator)]
+    else:
+        fields = _FIELD.findall(line)
+    chosen = fields[key.first - 1 : key.last or None]
+    if not chosen:
+        return ""
+    if key.last_char and len(fields) >= key.last:
+        chosen[-1] = chosen[-1][: key.last_char]
+    elif separator:
+        chosen[-1] = chosen[-1].removesuffix(separator)
+    if "b" in key.flags:
+        chosen[0] = chosen[0].lstrip()
+    return "".join(chosen)[key.first_char - 1 :]
+
+
+def _order(text: str, flags: str) -> Any:
+    """What a part is compared by."""
+    if "n" in flags or "g" in flags or "h" in flags:
+        found = _NUMBER.match(text)
+        if found is None:
+            return 0.0
+        unit = _UNITS.find(found[2].upper()) if "h" in flags and found[2] else 0
+        return float(found[1]) * 1024.0**unit
+    if "V" in flags:
+        return [
+            (0, int(each), "") if each.isdigit() else (1, 0, each)
+            for each in re.findall(r"[0-9]{1,4000}|[^0-9]+", text)
+        ]
+    if "M" in flags:
+        month = text.strip()[:3].upper()
+        return _MONTHS.index(month) if month in _MONTHS else -1
+    if "d" in flags:
+        text = "".join(char for char in text if char.isalnum() or char.isspace())
+    return text.upper() if "f" in flags else text
+
+
+async def sort(ctx: ShellContext, argv: list[str]) -> int:
+    """Print the sorted lines."""
+    names: list[str] = []
+    given: list[str] = []
+    flags, separator, target = "", "", ""
+    for letter, value in split_options(argv, "ktoST"):
+        match letter:
+            case "":
+                names.append(value)
+            case "k":
+                given.append(value)
+            case "t":
+                separator = value.replace("\\t", "\t")
+            case "o":
+                target = value
+            case "S" | "T" | "z":
+                pass
+            case _ if letter in "bcdfghiMnrsuV":
+                flags += letter
+            case _:
+                raise UsageError(f"invalid option -- '{letter}'")
+    keys = [_key(text, flags) for text in given]
+    lines = await all_lines(ctx, names, "sort")
+
+    def orders(line: str) -> list[Any]:
+        return [_order(_part(line, key, separator), key.flags) for key in keys] or [
+            _order(line, flags)
+        ]
+
+    if "c" in flags:
+        return _check(ctx, lines, [orders(line) for line in lines])
+    if "u" in flags:
+        unique: dict[str, str] = {}
+        for line in lines:
+            unique.setdefault(repr(orders(line)), line)
+        lines = list(unique.values())
+    elif "s" not in flags and (keys or set(flags) & set("bdfghMnV")):
+        # Lines that are equal by their keys are in the order of their text.
+        lines.sort(reverse="r" in flags)
+    # Python's sort is stable, so that the first key is sorted by last.
+    for index in range(max(len(keys), 1) - 1, -1, -1):
+        reverse = "r" in (keys[index].flags if keys else flags)
+        lines.sort(key=lambda line, index=index: orders(line)[index], reverse=reverse)  # type: ignore[misc]
+    text = "".join(f"{line}\n" for line in lines)
+    if target:
+        try:
+            ctx.files.write(ctx.path(target), text.encode("utf-8", "surrogateescape"))
+        except OSError as error:
+            ctx.err(f"sort: {target}: {os_error_text(error)}\n")
+            return 2
+    else:
+        ctx.out(text)
+    return 2 if ctx.status else 0
+
+
+def _check(ctx: ShellContext, lines: Sequence[str], orders: Sequence[list[Any]]) -> int:
+    """``-c``: name the first line that is not in order."""
+    for index in range(1, len(lines)):
+        if orders[index - 1] > orders[index]:
+            ctx.err(f"sort: -:{index + 1}: disorder: {lines[index]}\n")
+            return 1
+    return 0
+
+
+COMMAND: Final = Command(
+    sort,
+    usage="sort [-bdfghMnrsuV] [-k FIRST[,LAST]] [-t SEPARATOR] [-o FILE] [FILE]...",
+    interruptible=True,
+)

@@ -1,0 +1,30 @@
+"""tee."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.input import parse_flags, read_input
+
+
+async def tee(ctx: ShellContext, argv: list[str]) -> int:
+    """Copy standard input to each file and to standard output."""
+    flags, names = parse_flags(argv, "ai")
+    try:
+        for name in names:
+            ctx.files.write(ctx.path(name), b"", append="a" in flags)
+        async for data in read_input(ctx, (), "tee"):
+            ctx.stdout.write(data)
+            await ctx.stdout.drain()
+            for name in names:
+                ctx.files.write(ctx.path(name), data, append=True)
+    except OSError as error:
+        if isinstance(error, BrokenPipeError):
+            raise
+        ctx.err(f"tee: {error.filename}: {os_error_text(error)}\n")
+        return 1
+    return 0
+
+
+COMMAND: Final = Command(tee, usage="tee [-a] [FILE]...", interruptible=True)

@@ -1,0 +1,179 @@
+"""The files of a node, in a directory of the host; see ``files.py``."""
+
+from __future__ import annotations
+
+import errno
+from typing import TYPE_CHECKING
+
+from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, file_error, normalize
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from pathlib import Path
+
+
+class DiskFiles:
+    """The files of a node: a directory of the host is its root; generated files come on top."""
+
+    def __init__(
+        self,
+        root: Path,
+        *,
+        generated: Mapping[str, Callable[[], bytes]] | None = None,
+        on_write: Callable[[str, bytes], bool] | None = None,
+    ) -> None:
+        """``on_write(path, data)`` handles writes to generated files; False refuses them."""
+        self._root = root
+        self._generated: Mapping[str, Callable[[], bytes]] = generated or {}
+        self._on_write = on_write
+        self._modes: dict[str, int] = {}
+        self._owners: dict[str, tuple[int, int]] = {}
+
+    def _path(self, path: str) -> Path:
+        target = self._root / normalize(path).lstrip("/")
+        # A symbolic link must not lead out of the root.
+        if not target.resolve().is_relative_to(self._root.resolve()):
+            raise file_error(errno.EACCES, path)
+        return target
+
+    def is_read_only(self, path: str) -> bool:
+        """Never."""
+        return False
+
+    def read(self, path: str) -> bytes:
+        """The file's content; OSError EFBIG if that is more than MAX_WHOLE_BYTES."""
+        data = self.read_part(path, 0, MAX_WHOLE_BYTES + 1)
+        if len(data) > MAX_WHOLE_BYTES:
+            raise file_error(errno.EFBIG, path)
+        return data
+
+    def read_part(self, path: str, offset: int, size: int) -> bytes:
+        """At most ``size`` bytes from ``offset`` on; fewer only at the file's end."""
+        name = normalize(path)
+        if name in self._generated:
+            return self._generated[name]()[offset : offset + size]
+        if name in DEVICES:
+            return DEVICES[name](size)
+        try:
+            with self._path(path).open("rb") as file:
+                file.seek(offset)
+                return file.read(size)
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
+
+    def size(self, path: str) -> int:
+        """The file's size."""
+        name = normalize(path)
+        if name in self._generated or name in DEVICES:
+            return len(self._generated[name]()) if name in self._generated else 0
+        try:
+            return self._path(path).stat().st_size
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
+
+    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+        """Replace or extend a file; its directory must exist."""
+        name = normalize(path)
+        if name in DEVICES:
+            return
+        if name in self._generated:
+            if self._on_write is None:
+                raise file_error(errno.EACCES, path)
+            if not self._on_write(name, data):
+                raise file_error(errno.EINVAL, path)
+            return
+        try:
+            with self._path(path).open("ab" if append else "wb") as file:
+                file.write(data)
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
+
+    def remove(self, path: str) -> None:
+        """Unlink a file."""
+        try:
+            self._path(path).unlink()
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
+        self._forget(path)
+
+    def make_dir(self, path: str) -> None:
+        """Make a directory; its parent must exist."""
+        try:
+            self._path(path).mkdir()
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
+
+    def remove_dir(self, path: str) -> None:
+        """Remove an empty directory."""
+        if normalize(path) == "/":
+            raise file_error(errno.EBUSY, path)
+        try:
+            self._path(path).rmdir()
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
+        self._forget(path)
+
+    def _forget(self, path: str) -> None:
+        """The next file of that name is a new one."""
+        self._modes.pop(normalize(path), None)
+        self._owners.pop(normalize(path), None)
+
+    def listdir(self, path: str) -> list[str]:
+        """The names in a directory, sorted."""
+        prefix = normalize(path).rstrip("/") + "/"
+        made = {
+            name[len(prefix) :].partition("/")[0]
+            for name in self._generated
+            if name.startswith(prefix)
+        }
+        try:
+            return sorted(made | {each.name for each in self._path(path).iterdir()})
+        except OSError as error:
+            if made:
+                return sorted(made)
+            raise file_error(error.errno or errno.EIO, path) from None
+
+    def is_dir(self, path: str) -> bool:
+        """True for a directory."""
+        prefix = normalize(path).rstrip("/") + "/"
+        return self._path(path).is_dir() or any(name.startswith(prefix) for name in self._generated)
+
+    def exists(self, path: str) -> bool:
+        """True for a file or directory."""
+        name = normalize(path)
+        return (
+            name in self._generated
+            or name in DEVICES
+            or self._path(path).exists()
+            or (self.is_dir(path))
+        )
+
+    def mode_of(self, path: str) -> int:
+        """The permissions; no emulated program minds them."""
+        return self._modes.get(normalize(path), 0o755 if self.is_dir(path) else 0o644)
+
+    def set_mode(self, path: str, mode: int) -> None:
+        """Change the permissions, as long as the node runs; those of the host's file stay."""
+        self._modes[normalize(path)] = mode
+
+    def owner_of(self, path: str) -> tuple[int, int]:
+        """Root, or who has got it since the node started."""
+        return self._owners.get(normalize(path), (0, 0))
+
+    def set_owner(self, path: str, owner: tuple[int, int]) -> None:
+        """Give it to another user and group, as long as the node runs."""
+        self._owners[normalize(path)] = owner
+
+    def on_tmpfs(self, path: str) -> bool:
+        """Never."""
+        return False
+
+    def mtime(self, path: str) -> float:
+        """Unix seconds of the last change; 0 for what is generated."""
+        name = normalize(path)
+        if name in self._generated or (not self._path(path).exists() and self.is_dir(path)):
+            return 0.0
+        try:
+            return self._path(path).stat().st_mtime
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None

@@ -1,0 +1,93 @@
+"""The files of a persistent volume: those of a pod's volume, which are also on the node's disk."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.shell.disk_files import DiskFiles
+from podwire.emulator.userland.shell.files import DISK_FILES_LIMIT_BYTES, MemoryFiles, normalize
+from podwire.emulator.userland.shell.large_files import LARGE_FILE_BYTES, LargeFile
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+# How much of a large file is in memory at once while it is read.
+_PIECE_BYTES: Final = 1024 * 1024
+
+
+class KeptFiles(MemoryFiles):
+    """Begins with what the directory has, and writes every change to it.
+
+    The directory is read when the first file is asked for.  Real programs work on it themselves:
+    what they write later is not seen here.
+    """
+
+    def __init__(
+        self,
+        clock: Callable[[], float],
+        root: Path,
+        directory: str,
+        *,
+        limit: int = DISK_FILES_LIMIT_BYTES,
+    ) -> None:
+        """``directory`` is a path below ``root``, the node's root; it is made if it is missing."""
+        super().__init__(clock, disk=root, disk_limit=limit)
+        self._root = root
+        self._kept = DiskFiles(root)
+        self._base = normalize(directory)
+        made = ""
+        for part in self._base.strip("/").split("/"):
+            made += f"/{part}"
+            if not self._kept.is_dir(made):
+                self._kept.make_dir(made)
+        self._is_read = False
+
+    @property
+    def folder(self) -> Path:
+        """The directory on this machine's disk."""
+        return self._root / self._base.strip("/")
+
+    def _opened(self) -> MemoryFiles:
+        if not self._is_read:
+            self._is_read = True
+            with contextlib.suppress(PermissionError):
+                self._load("/")
+        return self
+
+    def _load(self, directory: str) -> None:
+        for name in self._kept.listdir(self._base + directory):
+            # Real programs may keep files to their own users.
+            with contextlib.suppress(PermissionError):
+                self._load_one(normalize(f"{directory}/{name}"))
+
+    def _load_one(self, path: str) -> None:
+        if self._kept.is_dir(self._base + path):
+            self._directories[path] = None
+            self._load(path)
+            return
+        size = self._kept.size(self._base + path)
+        content: bytes | LargeFile
+        if size > LARGE_FILE_BYTES:
+            content = LargeFile(self._root)
+            while piece := self._kept.read_part(self._base + path, len(content), _PIECE_BYTES):
+                content.append(piece)
+        else:
+            content = self._kept.read(self._base + path)
+        self._files[path] = (content, self._kept.mtime(self._base + path))
+
+    def clear(self) -> None:
+        """Nothing: the files outlive the pods that use them."""
+
+    def _on_write(self, name: str, data: bytes, *, append: bool) -> None:
+        self._kept.write(self._base + name, data, append=append)
+
+    def _on_remove(self, name: str) -> None:
+        self._kept.remove(self._base + name)
+
+    def _on_make_dir(self, name: str) -> None:
+        self._kept.make_dir(self._base + name)
+
+    def _on_remove_dir(self, name: str) -> None:
+        self._kept.remove_dir(self._base + name)

@@ -1,0 +1,72 @@
+"""``[[ … ]]`` of bash."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, cast
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.userland.shell.commands.system.test import evaluate
+from podwire.emulator.userland.shell.language.patterns import matches
+from podwire.emulator.userland.shell.language.tree import Condition
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.language.interpreter import Interpreter
+    from podwire.emulator.userland.shell.language.tree import Word
+
+
+async def is_true(shell: Interpreter, tree: Condition) -> bool:
+    """Evaluate an expression; its words are not split, and the right side is a pattern."""
+    if isinstance(tree.operands[0], Condition):
+        first = await is_true(shell, tree.operands[0])
+        if tree.operator == "!":
+            return not first
+        if first == (tree.operator == "||"):
+            return first
+        return await is_true(shell, cast("Condition", tree.operands[1]))
+    words = cast("tuple[Word, ...]", tree.operands)
+    left = await shell.expand.text(words[0])
+    match tree.operator:
+        case "":
+            return bool(left)
+        case "=" | "==" | "!=":
+            is_equal = matches(await shell.expand.pattern(words[1]), left)
+            return is_equal == (tree.operator != "!=")
+        case "=~":
+            return await _matches_expression(shell, left, words[1])
+        case "<" | ">":
+            right = await shell.expand.text(words[1])
+            return left < right if tree.operator == "<" else left > right
+    operands = [await shell.expand.text(word) for word in words[1:]]
+    expression = [left, tree.operator, *operands] if operands else [tree.operator, left]
+    try:
+        return evaluate(shell.ctx, expression)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+
+
+async def _matches_expression(shell: Interpreter, text: str, word: Word) -> bool:
+    """``=~``: quoted characters of the regular expression match only themselves."""
+    expression = ""
+    for part in word:
+        each = await shell.expand.text((part,))
+        expression += re.escape(each) if part.quoted else each
+    try:
+        found = Pattern(translate(expression)).search(text)
+    except re.error as error:
+        raise UsageError(f"[[: {expression}: {error}") from None
+    if found:
+        shell.state.assign(shell.ctx.env, "BASH_REMATCH", found[0])
+    return found is not None
+
+
+def translate(expression: str) -> str:
+    """An extended regular expression of POSIX in Python's syntax."""
+    return re.sub(r"\[\[:(\w+):\]\]", lambda each: _CLASSES.get(each[1], each[0]), expression)
+
+
+_CLASSES = {
+    "digit": "[0-9]", "alpha": "[A-Za-z]", "alnum": "[0-9A-Za-z]", "space": r"\s",
+    "upper": "[A-Z]", "lower": "[a-z]",
+}  # fmt: skip

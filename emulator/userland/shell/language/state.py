@@ -1,0 +1,134 @@
+"""What a shell remembers beside its variables, and how commands leave a loop, function or shell."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Iterable
+
+    from podwire.emulator.userland.shell.context import ByteSink
+    from podwire.emulator.userland.shell.language.tree import Node
+    from podwire.emulator.userland.shell.processes import Process
+
+# The options of ``set``, with their letters.
+OPTIONS: Final = {
+    "errexit": "e", "noglob": "f", "noexec": "n", "nounset": "u", "verbose": "v", "xtrace": "x",
+    "noclobber": "C", "allexport": "a", "monitor": "m", "notify": "b", "pipefail": "",
+}  # fmt: skip
+# The limit of all variables of a shell: a single one can have 2 MiB.
+MAX_VARIABLES_CHARS: Final = 16 * 1024 * 1024
+
+
+class ShellExitError(Exception):
+    """``exit N`` ends the shell."""
+
+    def __init__(self, status: int) -> None:
+        super().__init__(status)
+        self.status = status
+
+
+class LoopControlError(Exception):
+    """``break`` or ``continue``; ``levels`` is the number of loops."""
+
+    def __init__(self, levels: int, *, is_continue: bool) -> None:
+        super().__init__(levels)
+        self.levels = levels
+        self.is_continue = is_continue
+
+
+class ReturnError(Exception):
+    """``return N`` ends a function or a sourced file."""
+
+    def __init__(self, status: int) -> None:
+        super().__init__(status)
+        self.status = status
+
+
+@dataclass(slots=True)
+class Job:
+    """A process that a shell has started in the background; ``writes`` to the shell's output."""
+
+    number: int
+    process: Process
+    writes: bool
+
+
+@dataclass(slots=True)
+class State:
+    """The state of one shell.
+
+    ``exported`` variables are seen by commands.  ``scopes`` has, for each running function, the
+    earlier values of its local variables.  ``signals`` are those that have come and wait until the
+    running command ends.
+    """
+
+    arguments: list[str]
+    exported: set[str]
+    pid: int
+    readonly: set[str] = field(default_factory=set)
+    functions: dict[str, Node] = field(default_factory=dict)
+    options: set[str] = field(default_factory=set)
+    traps: dict[str, str] = field(default_factory=dict)
+    descriptors: dict[int, ByteSink | asyncio.StreamReader] = field(default_factory=dict)
+    scopes: list[dict[str, str | None]] = field(default_factory=list)
+    jobs: dict[int, Job] = field(default_factory=dict)
+    signals: list[str] = field(default_factory=list)
+    background: str = ""
+    # The number of enclosing loops, and of enclosing conditions, in which errexit does not count.
+    loops: int = 0
+    conditions: int = 0
+    # Where getopts is: the index of an argument and of a letter in it.
+    option_index: int = 0
+    option_at: int = 1
+    # At least the characters of all variables.
+    used: int = 0
+
+    def fork(self) -> State:
+        """The state of a subshell."""
+        return replace(
+            self,
+            arguments=list(self.arguments),
+            exported=set(self.exported),
+            readonly=set(self.readonly),
+            functions=dict(self.functions),
+            options=set(self.options),
+            traps={name: action for name, action in self.traps.items() if not action},
+            descriptors=dict(self.descriptors),
+            scopes=[dict(scope) for scope in self.scopes],
+            jobs={},
+            signals=[],
+        )
+
+    def assign(self, env: dict[str, str], name: str, value: str) -> None:
+        """Set a variable."""
+        if name in self.readonly:
+            raise UsageError(f"{name}: is read only")
+        self.used += len(value) + len(name)
+        if self.used > MAX_VARIABLES_CHARS:
+            # What was replaced since the last count does not matter.
+            self.used = len(value) + sum(len(each) + len(text) for each, text in env.items())
+            if self.used > MAX_VARIABLES_CHARS:
+                raise UsageError(f"variables exceed {MAX_VARIABLES_CHARS} characters")
+        env[name] = value
+        if "a" in self.options:
+            self.exported.add(name)
+
+    def environment(self, env: dict[str, str]) -> dict[str, str]:
+        """The variables that commands see."""
+        exported = self.exported
+        return {name: value for name, value in env.items() if name in exported}
+
+    def set_options(self, letters: Iterable[str], *, on: bool) -> None:
+        """Change options; an unknown letter is a UsageError."""
+        for letter in letters:
+            if letter not in OPTIONS.values() and letter != "pipefail":
+                raise UsageError(f"set: illegal option -{letter}")
+            if on:
+                self.options.add(letter)
+            else:
+                self.options.discard(letter)

@@ -1,0 +1,101 @@
+"""Runs one command with its arguments; ``language`` runs whole shell scripts."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.userland.shell.context import os_error_text
+
+if TYPE_CHECKING:
+    from collections.abc import Coroutine, Sequence
+    from typing import Any
+
+    from podwire.emulator.userland.shell.context import Files, ShellContext
+
+# Their errors begin with the path by which they were called.
+_SHELLS: Final = ("sh", "ash", "bash")
+EXIT_NOT_FOUND: Final = 127
+EXIT_SIGINT: Final = 128 + 2
+EXIT_SIGPIPE: Final = 128 + 13
+# The longest first line of a script that Linux reads.
+MAX_SHEBANG_BYTES: Final = 256
+
+
+def base_name(word: str) -> str:
+    """``ip`` of ``/sbin/ip``."""
+    return word.rpartition("/")[2] if word.startswith(("/", "./")) else word
+
+
+def path_of(ctx: ShellContext, word: str) -> str | None:
+    """Where the command is that a word runs, None if there is none."""
+    name = base_name(word)
+    if "/" in word and is_script(ctx.files, ctx.path(word)):
+        return word
+    if ctx.commands.find(name) is None:
+        return None
+    return f"/usr/bin/{name}" if name == word else word
+
+
+def is_script(files: Files, path: str) -> bool:
+    """True for the path of a file, which a shell or its own interpreter can run."""
+    return files.exists(path) and not files.is_dir(path)
+
+
+def _script_line(ctx: ShellContext, argv: Sequence[str]) -> list[str]:
+    """The command line that runs a script, as its first line ``#!…`` says."""
+    first = ctx.files.read_part(ctx.path(argv[0]), 0, MAX_SHEBANG_BYTES).partition(b"\n")[0]
+    words = first.decode("utf-8", "replace").removeprefix("#!").split()
+    if not first.startswith(b"#!") or not words:
+        return ["sh", *argv]
+    if base_name(words[0]) == "env":
+        words = [word for word in words[1:] if word != "-S"] or ["sh"]
+    return [*words, *argv]
+
+
+async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
+    """Run a command and return its exit status.
+
+    For an unknown command, the error of the context's shell is printed and the status is 127.
+    """
+    if not argv:
+        return 0
+    if "/" in argv[0] and is_script(ctx.files, ctx.path(argv[0])):
+        argv = _script_line(ctx, argv)
+    name = base_name(argv[0])
+    command = ctx.commands.find(name)
+    if command is None:
+        ctx.complain(f"{argv[0]}: not found")
+        return EXIT_NOT_FOUND
+    if name in _SHELLS:
+        ctx = replace(ctx, shell_path=argv[0])
+    try:
+        work = command.run(ctx, [name, *argv[1:]])
+        status = await (_until_interrupted(ctx, work) if command.interruptible else work)
+        await ctx.stdout.drain()
+        await ctx.stderr.drain()
+    except BrokenPipeError:
+        return EXIT_SIGPIPE
+    except UsageError as error:
+        ctx.err(f"{name}: {error}\n")
+        return 1
+    except OSError as error:
+        # Commands report errors of the files they are given; the rest are those of their output.
+        ctx.err(f"{name}: {error.filename or 'write error'}: {os_error_text(error)}\n")
+        return 1
+    return status
+
+
+async def _until_interrupted(ctx: ShellContext, work: Coroutine[Any, Any, int]) -> int:
+    """Run a command until it ends; SIGINT cancels it."""
+    command = asyncio.create_task(work, name="shell.command")
+    interrupted = asyncio.create_task(ctx.interrupt.wait(), name="shell.interrupt")
+    try:
+        await asyncio.wait((command, interrupted), return_when=asyncio.FIRST_COMPLETED)
+        return command.result() if command.done() else EXIT_SIGINT
+    finally:
+        command.cancel()
+        interrupted.cancel()
+        await asyncio.gather(command, interrupted, return_exceptions=True)

@@ -1,0 +1,119 @@
+"""The interface between a container and its program.
+
+A program is ``async def program(ctx: ContainerContext) -> int``; it returns its exit code.
+SIGTERM sets ``ctx.stop``: a program that handles the signal returns soon after.  One that does not
+is cancelled at the end of the grace period, which emulates SIGKILL.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    import asyncio
+    import random
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
+
+    Program = Callable[["ContainerContext"], Awaitable[int]]
+
+# Exit codes that the container runtime or the shell sets.
+EXIT_SIGKILL = 128 + 9
+EXIT_NOT_FOUND = 127
+
+
+class ByteSink(Protocol):
+    """An output stream of a program."""
+
+    def write(self, data: bytes) -> None:
+        """Write without blocking."""
+
+    async def drain(self) -> None:
+        """Wait until the reader has caught up; raises BrokenPipeError if it has closed."""
+
+
+class Files(Protocol):
+    """A container's file system; paths are absolute.
+
+    ``read`` returns a whole file, if it is not too large for that.
+    Raises the usual OS errors: FileNotFoundError, IsADirectoryError, NotADirectoryError,
+    PermissionError (read-only), OSError ENOSPC.
+    """
+
+    def read(self, path: str) -> bytes: ...
+
+    def read_part(self, path: str, offset: int, size: int) -> bytes: ...
+
+    def size(self, path: str) -> int: ...
+
+    def write(self, path: str, data: bytes, *, append: bool = False) -> None: ...
+
+    def make_dir(self, path: str) -> None: ...
+
+    def listdir(self, path: str) -> list[str]: ...
+
+    def is_dir(self, path: str) -> bool: ...
+
+    def exists(self, path: str) -> bool: ...
+
+    def mtime(self, path: str) -> float: ...
+
+    def mode_of(self, path: str) -> int: ...
+
+    def set_mode(self, path: str, mode: int) -> None: ...
+
+    def on_tmpfs(self, path: str) -> bool: ...
+
+    def is_read_only(self, path: str) -> bool: ...
+
+
+class CommandRunner(Protocol):
+    """Runs a command of the container's image in its namespace, as ``execve`` would."""
+
+    async def __call__(
+        self,
+        argv: Sequence[str],
+        *,
+        stdin: asyncio.StreamReader | None,
+        stdout: ByteSink,
+        stderr: ByteSink,
+        interrupt: asyncio.Event,
+    ) -> int: ...
+
+
+@dataclass(slots=True)
+class ContainerContext:
+    """A container, as its program sees it.
+
+    ``argv`` is the command line of the image or pod; ``addresses`` are the pod's, loopback first;
+    ``cwd`` is the directory in which the program starts; ``watches`` is for the cluster's own
+    programs, which share their API watches.
+    """
+
+    argv: tuple[str, ...]
+    env: dict[str, str]
+    hostname: str
+    addresses: tuple[str, ...]
+    network: StackNetwork
+    files: Files
+    stdout: ByteSink
+    stderr: ByteSink
+    stdin: asyncio.StreamReader | None
+    stop: asyncio.Event
+    clock: Clock
+    rng: random.Random
+    run: CommandRunner
+    cwd: str = "/"
+    watches: ClusterWatches | None = None
+
+    def print(self, line: str) -> None:
+        """Write one line to standard output."""
+        self.stdout.write(line.encode() + b"\n")
+
+    def print_error(self, line: str) -> None:
+        """Write one line to standard error."""
+        self.stderr.write(line.encode() + b"\n")

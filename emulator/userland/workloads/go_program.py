@@ -1,0 +1,63 @@
+"""Functions for images whose program is an HTTP server written in Go."""
+
+from __future__ import annotations
+
+import datetime
+import re
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.workloads.httpd import Response, serve_until_stopped
+
+if TYPE_CHECKING:
+    import ssl
+
+    from aiohttp import web
+
+    from podwire.emulator.userland.workloads.context import ContainerContext
+    from podwire.emulator.userland.workloads.httpd import Handler
+
+# What net/http takes for a page if a handler does not say what it writes.
+_HTML: Final = re.compile(
+    r"[\t\n\f\r ]*<(!--|(!DOCTYPE HTML|HTML|HEAD|SCRIPT|IFRAME|H1|DIV|FONT|TABLE|A|STYLE|TITLE|B"
+    r"|BODY|BR|P)[ >])",
+    re.IGNORECASE,
+)
+
+
+def flag_value(argv: tuple[str, ...], name: str, default: str) -> str:
+    """The value of ``-name=value``, ``--name=value`` or ``--name value`` (Go's flag package)."""
+    for index, word in enumerate(argv):
+        key, equals, value = word.lstrip("-").partition("=")
+        if word.startswith("-") and key == name:
+            if equals:
+                return value
+            if index + 1 < len(argv):
+                return argv[index + 1]
+    return default
+
+
+def text_response(body: str, status: int = 200) -> web.Response:
+    """The response of a handler that writes text with ``fmt.Fprint``."""
+    kind = "html" if _HTML.match(body) else "plain"
+    return Response(
+        status=status, body=body.encode(), headers={"Content-Type": f"text/{kind}; charset=utf-8"}
+    )
+
+
+def log(ctx: ContainerContext, text: str) -> None:
+    """Write a line as the standard ``log`` package does: ``2018/05/09 13:58:42 text``."""
+    moment = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
+    ctx.print_error(f"{moment:%Y/%m/%d %H:%M:%S} {text}")
+
+
+async def listen_and_serve(
+    ctx: ContainerContext, handler: Handler, port: int, *, tls: ssl.SSLContext | None = None
+) -> int:
+    """Serve until SIGTERM and return the exit code; 1, with a message, if the port is in use."""
+    try:
+        await serve_until_stopped(ctx, handler, port, tls=tls)
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        ctx.print_error(f"listen tcp :{port}: bind: {reason}")
+        return 1
+    return 0

@@ -1,0 +1,233 @@
+"""The description of an image, and the names by which images are pulled."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Container, Mapping
+
+    from podwire.emulator.userland.shell.context import Command
+    from podwire.emulator.userland.workloads.context import Program
+
+DEFAULT_REGISTRY: Final = "docker.io"
+LEGACY_REGISTRY: Final = "index.docker.io"
+# Present and former registries of the Kubernetes project's images.
+KUBERNETES_REGISTRIES: Final = (
+    "registry.k8s.io",
+    "k8s.gcr.io",
+    "gcr.io/google_containers",
+    "gcr.io/google-containers",
+)
+# Docker's default environment.
+DEFAULT_ENV: Final = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
+# Of the images that Docker builds for several distributions.
+DISTRIBUTIONS: Final = frozenset(
+    ("latest", "", "alpine", "slim", "trixie", "bookworm", "bullseye", "buster", "stretch",
+     "jessie", "wheezy")
+)  # fmt: skip
+# Grammar of distribution/reference, without the port's range.
+_REFERENCE = re.compile(
+    r"(?P<name>(?:(?:[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?|\[[a-fA-F0-9:]+\])(?::[0-9]+)?/)?"
+    r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*)*)"
+    r"(?::(?P<tag>\w[\w.-]{0,127}))?(?:@(?P<digest>sha256:[0-9a-f]{64}))?",
+    re.ASCII,
+)
+_VERSION = re.compile(r"v?(\d+(?:\.\d+)*)")
+
+
+class Reference(NamedTuple):
+    """A normalised image name: repository (``docker.io/library/nginx``), tag, digest."""
+
+    repository: str
+    tag: str
+    digest: str
+
+    @classmethod
+    def parse(cls, text: str) -> Reference:
+        """Normalise like docker; raises UsageError with the kubelet's text for InvalidImageName."""
+        match = _REFERENCE.fullmatch(text)
+        if match is None:
+            raise UsageError(
+                f'Failed to apply default image tag "{text}": couldn\'t parse image name '
+                f'"{text}": invalid reference format'
+            )
+        digest = match["digest"] or ""
+        tag = match["tag"] or ("" if digest else "latest")
+        return cls(full_repository(match["name"]), tag, digest)
+
+    def __str__(self) -> str:
+        tag = f":{self.tag}" if self.tag else ""
+        digest = f"@{self.digest}" if self.digest else ""
+        return f"{self.repository}{tag}{digest}"
+
+
+def full_repository(name: str) -> str:
+    """Normalize a repository: ``nginx`` and ``docker.io/nginx`` are ``docker.io/library/nginx``."""
+    host, slash, path = name.partition("/")
+    is_host = "." in host or ":" in host or host == "localhost" or host != host.lower()
+    if not (slash and is_host):
+        host, path = DEFAULT_REGISTRY, name
+    if host not in (DEFAULT_REGISTRY, LEGACY_REGISTRY):
+        return name
+    return f"{DEFAULT_REGISTRY}/{path if '/' in path else f'library/{path}'}"
+
+
+def full_name(text: str) -> str:
+    """Normalize an image name for comparisons; a malformed name equals only itself."""
+    try:
+        return str(Reference.parse(text))
+    except UsageError:
+        return text
+
+
+def names_image(text: str, image: str) -> bool:
+    """Return whether ``text`` names the image, or its repository with any tag."""
+    name = full_name(image)
+    return full_name(text) == name or name.startswith(
+        (f"{full_repository(text)}:", f"{full_repository(text)}@")
+    )
+
+
+def familiar_repository(repository: str) -> str:
+    """Return the shortest spelling: ``redis`` for ``docker.io/library/redis``."""
+    path = repository.removeprefix(f"{DEFAULT_REGISTRY}/")
+    spellings = (path.removeprefix("library/"), path)
+    return next((each for each in spellings if full_repository(each) == repository), repository)
+
+
+def familiar(reference: Reference) -> str:
+    """The name as people write it: ``redis:7`` for ``docker.io/library/redis:7``."""
+    return str(reference._replace(repository=familiar_repository(reference.repository)))
+
+
+class File(NamedTuple):
+    """A file of an image; ``mtime`` is Unix seconds."""
+
+    data: bytes
+    mtime: float = 0.0
+
+
+def os_release(name: str, system: str, version: str) -> dict[str, File]:
+    """/etc/os-release of a distribution: ``Alpine Linux``, ``alpine`` and ``3.22.2``."""
+    text = f'NAME="{name}"\nID={system}\nVERSION_ID="{version}"\nPRETTY_NAME="{name} {version}"\n'
+    return {"/etc/os-release": File(text.encode())}
+
+
+# For images with a shell.
+ETC_FILES: Final = {
+    "/etc/passwd": File(b"root:x:0:0:root:/root:/bin/sh\n"),
+    "/etc/group": File(b"root:x:0:\n"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """One image; most fields are those of Docker's image configuration.
+
+    ``names`` are the names by which it is pulled, without a tag, as in a manifest: ``nginx``.
+    ``tags`` are the existing tags; if empty, every tag exists.  If the image differs between tags,
+    ``at_tag(image, tag)`` returns the one for a tag, or raises NoSuchTagError.
+
+    Process 1 of a container is ``entrypoint`` and ``cmd``, unless the pod overrides them.  Their
+    first word, without its directory, selects one of ``programs``, or else a command of the shell.
+    ``style`` is the kind of tools in the image: ``busybox``, ``gnu``, or ``""`` for none, as in
+    distroless images.  ``commands`` are additional commands that only this image has.
+
+    ``volumes`` are directories that stay writable even if the pod requests a read-only root.
+
+    ``libc`` is the image's C library, ``glibc`` or ``musl``; the two resolve hostnames differently.
+
+    ``summary`` is a short description of the image, for ``podwire images``.
+
+    ``exposed_ports`` (``80/tcp``) and ``user`` are only informative: all ports can be reached, and
+    all commands run as root.  ``size_bytes`` is the size that a pull reports.
+    """
+
+    names: tuple[str, ...]
+    size_bytes: int
+    entrypoint: tuple[str, ...] = ()
+    cmd: tuple[str, ...] = ()
+    env: Mapping[str, str] = field(default_factory=lambda: DEFAULT_ENV)
+    exposed_ports: tuple[str, ...] = ()
+    user: str = ""
+    working_dir: str = "/"
+    volumes: tuple[str, ...] = ()
+    style: str = ""
+    libc: str = "glibc"
+    programs: Mapping[str, Program] = field(default_factory=dict)
+    commands: Mapping[str, Command] = field(default_factory=dict)
+    files: Mapping[str, File] = field(default_factory=dict)
+    tags: tuple[str, ...] = ()
+    at_tag: Callable[[Image, str], Image] | None = None
+    summary: str = ""
+
+    def check(self) -> None:
+        """Raise UsageError if a field has a wrong type."""
+        texts: dict[str, object] = {
+            "names": self.names,
+            "entrypoint": self.entrypoint,
+            "cmd": self.cmd,
+            "env": (*self.env, *self.env.values()),
+            "files": tuple(self.files),
+            "tags": self.tags,
+            "volumes": self.volumes,
+            "summary": (self.summary,),
+        }
+        for name, found in texts.items():
+            if not isinstance(found, tuple) or not all(isinstance(each, str) for each in found):
+                raise UsageError(f"{name}: expected strings, found {found!r}")
+        for path, file in self.files.items():
+            if not isinstance(file, File):
+                raise UsageError(f"files: {path}: expected a File, found {type(file).__name__}")
+
+    @property
+    def repositories(self) -> tuple[str, ...]:
+        """The full names: ``docker.io/library/nginx``; raises UsageError if one is malformed."""
+        return tuple(Reference.parse(name).repository for name in self.names)
+
+    @property
+    def short_name(self) -> str:
+        """The last part of the first name: ``netshoot``.  ``Command.in_images`` uses it."""
+        return self.names[0].rpartition("/")[2]
+
+
+class PulledImage(NamedTuple):
+    """An image as it was pulled, by a certain name and tag."""
+
+    reference: Reference
+    image_id: str
+    image: Image
+
+    @property
+    def repo_digest(self) -> str:
+        """``docker.io/library/nginx@sha256:…``, as ``status.containerStatuses[].imageID``."""
+        return f"{self.reference.repository}@{self.image_id}"
+
+
+class NoSuchTagError(Exception):
+    """Raised by ``Image.at_tag`` for a tag that the repository does not have."""
+
+
+def check_tag(tag: str, variants: Container[str]) -> None:
+    """Raise NoSuchTagError for a mistyped version, such as ``1.161``, or an unknown word.
+
+    ``variants`` are the words that a tag can begin with instead of a version.  Versions that come
+    out later than this code exist.
+    """
+    first = tag.partition("-")[0]
+    version = _VERSION.fullmatch(first)
+    if version is None and first.rstrip("0123456789.") not in variants:
+        raise NoSuchTagError(tag)
+    if version is not None and any(len(part) > 2 for part in version[1].split(".")):
+        raise NoSuchTagError(tag)
+
+
+def version_of(tag: str) -> str:
+    """The version in a tag: ``1.7.9`` in ``1.7.9-alpine``; empty for ``latest``."""
+    match = _VERSION.match(tag)
+    return match[1] if match else ""

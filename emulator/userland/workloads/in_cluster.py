@@ -1,0 +1,38 @@
+"""The API server as every program in a pod finds it: by variables and the service account."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.rest import RestClient
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
+
+
+class NotInClusterError(PodwireError):
+    """The pod has no service account; the message is that of client-go."""
+
+
+def in_cluster_client(ctx: ContainerContext, user_agent: str) -> RestClient:
+    """A client over the pod's own network; raises NotInClusterError."""
+    host, port = (ctx.env.get(f"KUBERNETES_SERVICE_{each}", "") for each in ("HOST", "PORT"))
+    if not host or not port:
+        raise NotInClusterError(
+            "unable to load in-cluster configuration, KUBERNETES_SERVICE_HOST and "
+            "KUBERNETES_SERVICE_PORT must be defined"
+        )
+    texts = []
+    for name in ("token", "ca.crt"):
+        try:
+            texts.append(ctx.files.read(f"{ACCOUNT}/{name}").decode("utf-8", "replace"))
+        except OSError:
+            raise NotInClusterError(f"open {ACCOUNT}/{name}: no such file or directory") from None
+    # A simulated cluster has no certificate authority.
+    scheme = "https" if texts[1].strip() else "http"
+    config = KubeConfig(f"{scheme}://{host}:{port}", token=texts[0].strip(), ca_pem=texts[1])
+    return RestClient(config, rng=ctx.rng, network=ctx.network, user_agent=user_agent)

@@ -1,0 +1,42 @@
+"""HTTP servers written for Node, as its module ``http`` answers."""
+
+from __future__ import annotations
+
+import email.utils
+from typing import TYPE_CHECKING
+
+from aiohttp import HttpVersion11
+
+from podwire.emulator.userland.workloads.httpd import Response, peer_of
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from aiohttp import web
+
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+
+def node_response(
+    ctx: ContainerContext,
+    request: web.BaseRequest,
+    text: str,
+    *,
+    status: int = 200,
+    headers: Mapping[str, str] | None = None,
+) -> web.Response:
+    """The response after ``writeHead``: Node does not know its length then, so it is chunked."""
+    given = {**(headers or {}), "Date": email.utils.formatdate(ctx.clock.time(), usegmt=True)}
+    given["Connection"] = "keep-alive" if request.keep_alive else "close"
+    response = Response(status=status, headers=given, body=text.encode())
+    if request.version >= HttpVersion11:
+        response.enable_chunked_encoding()
+    else:
+        response.force_close()
+        response.headers["Connection"] = "close"
+    return response
+
+
+def client_address(request: web.BaseRequest) -> str:
+    """The client's address: Node listens on IPv6, where IPv4 addresses are written so."""
+    return f"::ffff:{peer_of(request)[0]}"

@@ -1,0 +1,143 @@
+"""Finds images by name: first the built-in ones, then those of other packages.
+
+Nothing is downloaded.  Digests are computed from the name, so they are the same on every node.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from importlib import import_module
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.userland.workloads.image import (
+    DEFAULT_REGISTRY,
+    NoSuchTagError,
+    PulledImage,
+    Reference,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from podwire.emulator.userland.workloads.image import Image
+    from podwire.emulator.userland.workloads.installed import InstalledImages
+
+
+class ImageNotFoundError(PodwireError):
+    """The image does not exist; the message is that of containerd."""
+
+
+class PullError(PodwireError):
+    """The image cannot be had now, or is damaged; the message is that of containerd."""
+
+
+class ImageRegistry:
+    """The images that a node can pull."""
+
+    # Images may have to be fetched, which takes time.
+    pulls = False
+    # How one brings an image of one's own.
+    _own_images = (
+        "set 'images: {source: local}' in the cluster file to use images from 'podwire images load'"
+    )
+
+    def __init__(self, modules: Iterable[str]) -> None:
+        """``modules`` define an ``IMAGE`` each; they are imported when an image is looked up."""
+        self._modules = tuple(modules)
+        self._installed: InstalledImages | None = None
+
+    def resolve(self, name: str) -> PulledImage:
+        """Return the image; raises UsageError for a malformed name, else ImageNotFoundError."""
+        reference = Reference.parse(name)
+        image = self._find(reference)
+        if image is None:
+            raise ImageNotFoundError("; ".join((_not_found(reference), *self._advice())))
+        if image.tags and reference.tag not in image.tags:
+            text = _unresolved(reference, f"{reference}: not found")
+            raise ImageNotFoundError(f"{text}; its tags are {', '.join(image.tags)}")
+        try:
+            if image.at_tag is not None:
+                image = image.at_tag(image, reference.tag)
+            image.check()
+        except NoSuchTagError:
+            text = _unresolved(reference, f"{reference}: not found")
+            raise ImageNotFoundError(text) from None
+        # Code of another package can raise anything; only pods of this image must fail.
+        except Exception as error:
+            raise ImageNotFoundError(
+                f'failed to pull and unpack image "{reference}": {type(error).__name__}: {error}'
+            ) from error
+        digest = hashlib.sha256(f"{reference.repository}:{reference.tag}".encode())
+        return PulledImage(reference, reference.digest or f"sha256:{digest.hexdigest()}", image)
+
+    async def pull(self, name: str, logins: Sequence[str] = ()) -> PulledImage:
+        """Bring an image to the node; raises PullError or the errors of ``resolve``.
+
+        ``logins`` are texts in the form of Docker's file of logins.
+        """
+        return self.resolve(name)
+
+    def present(self, name: str, pulled: PulledImage | None) -> PulledImage | None:
+        """The image that a node has by this name; ``pulled`` is what it has pulled, if anything."""
+        return pulled
+
+    def _find(self, reference: Reference) -> Image | None:
+        repository = reference.repository
+        # Try the modules with the image's name first, so that others are rarely imported.
+        name = repository.rpartition("/")[2].replace("-", "_")
+        likely = (f".{name}", f"_{name}")
+        for module in sorted(self._modules, key=lambda each: not each.endswith(likely)):
+            image = _load(module)
+            if repository in image.repositories:
+                return image
+        found = (each for each in self.installed().images if repository in each.repositories)
+        return next(found, None)
+
+    def builtin(self) -> tuple[Image, ...]:
+        """The built-in images."""
+        return tuple(map(_load, self._modules))
+
+    def installed(self) -> InstalledImages:
+        """The images of other packages; they are loaded only once, since that is slow."""
+        if self._installed is None:
+            from podwire.emulator.userland.workloads.installed import installed_images
+
+            self._installed = installed_images(self.builtin())
+        return self._installed
+
+    def _advice(self) -> tuple[str, ...]:
+        """Which images there are, and why those of other packages may be missing."""
+        names = (module.rpartition(".")[2].replace("_", "-") for module in self._modules)
+        problems = self._installed.problems if self._installed is not None else ()
+        return (
+            "this cluster does not download images: 'podwire images' lists the built-in ones "
+            f"({', '.join(names)}), {self._own_images}, and a Python package can add images "
+            "through the entry point podwire.images",
+            *problems,
+        )
+
+
+def _load(module: str) -> Image:
+    image: Image = import_module(module).IMAGE
+    return image
+
+
+def _not_found(reference: Reference) -> str:
+    """What a registry answers for a repository that it does not have."""
+    registry, _, path = reference.repository.partition("/")
+    if registry == DEFAULT_REGISTRY:
+        cause = (
+            "pull access denied, repository does not exist or may require authorization: "
+            "server message: insufficient_scope: authorization failed"
+        )
+    else:
+        cause = f"{registry}/{path}: not found"
+    return _unresolved(reference, cause)
+
+
+def _unresolved(reference: Reference, cause: str) -> str:
+    return (
+        f'failed to pull and unpack image "{reference}": failed to resolve reference '
+        f'"{reference}": {cause}'
+    )
