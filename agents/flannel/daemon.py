@@ -25,7 +25,6 @@ from podwire.agents.flannel.core.backend import (
     link_actions,
 )
 from podwire.agents.flannel.core.config import NetworkConfig, Profile, parse_network_config
-from podwire.agents.flannel.core.gotime import format_duration
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
 from podwire.agents.flannel.core.leaser import RACE_RETRIES, Create, SubnetLeaser
 from podwire.agents.flannel.core.rules import RuleSet, forward_rules, masquerade_rules
@@ -36,6 +35,7 @@ from podwire.agents.flannel.programming import LeaseProgrammer
 from podwire.agents.flannel.registry import LeaseRegistry
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
+from podwire.emulator.base.go_duration import format_duration
 from podwire.emulator.base.notices import ETCD, level_of
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.base.ticks import until_tick

@@ -7,7 +7,6 @@ import random
 import pytest
 
 from podwire.agents.flannel.core.config import parse_network_config
-from podwire.agents.flannel.core.gotime import format_duration
 from podwire.agents.flannel.core.lease import (
     Lease,
     LeaseAttrs,
@@ -22,6 +21,7 @@ from podwire.agents.flannel.core.leaser import Create, Reuse, SubnetLeaser
 from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
 from podwire.emulator.base.errors import ExhaustedError, WireError
+from podwire.emulator.base.go_duration import format_duration
 from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 
 MAC = parse_mac("c6:d2:32:6f:8f:44")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.commands.kubectl.core import jsonpath
+from podwire.emulator.kube.apimachinery import jsonpath
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import (
     exported,
     to_json,
