@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import re
 import zlib
 from operator import is_
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.definitions import common_fields, metadata_types, shapes
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import jsonpath
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
 from podwire.emulator.kube.apimachinery.objects import (
     copy_json,
@@ -62,29 +63,14 @@ _STRATEGY: Final = Strategy(
 )
 # Keeps a definition that is being deleted until the last of its objects is gone.
 CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
-_STEP: Final = r"\.([\w-]+)|\[(\d+)\]|\['([^']+)'\]|\[\?\(@\.(\w+)==[\"']([^\"']*)[\"']\)\]"
 
 
-def json_path(obj: Any, path: str) -> Any:
-    """A printer column's value: dotted steps, indexes and ``[?(@.type=="Ready")]`` filters."""
-    at = 0
-    while at < len(path):
-        step = re.compile(_STEP).match(path, at)
-        if step is None:
-            return None
-        field, index, quoted, key, wanted = step.groups()
-        if field or quoted:
-            obj = obj.get(field or quoted) if isinstance(obj, dict) else None
-        elif index:
-            number = int(index)
-            obj = obj[number] if isinstance(obj, list) and number < len(obj) else None
-        else:
-            listed = obj if isinstance(obj, list) else []
-            obj = next(
-                (e for e in listed if isinstance(e, dict) and str(e.get(key)) == wanted), None
-            )
-        at = step.end()
-    return obj
+def _column_value(obj: Obj, path: str) -> Any:
+    """Return the first value that a column's JSONPath selects, or None."""
+    try:
+        return next(iter(jsonpath.values(path, obj)), None)
+    except UsageError:
+        return None
 
 
 def _printer(columns: list[Obj]) -> Printer:
@@ -112,7 +98,7 @@ def _printer(columns: list[Obj]) -> Printer:
             if path == ".metadata.creationTimestamp":
                 cells.append(age_of(obj, now))
                 continue
-            value = json_path(obj, path)
+            value = _column_value(obj, path)
             if column.get("type") == "date" and value is not None:
                 value = age(value, now)
             elif isinstance(value, dict | list):

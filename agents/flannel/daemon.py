@@ -411,7 +411,7 @@ class _Flanneld:
                 await self._lease_changed.wait()
                 continue
             left_s = lease.expires_at - margin_s - self._env.clock.monotonic()
-            self._log.info("Waiting for %s to renew lease", format_duration(left_s))
+            self._log.info("Waiting for %s to renew lease", format_duration(left_s, 1))
             try:
                 async with asyncio.timeout(max(left_s, 0)):
                     await self._lease_changed.wait()

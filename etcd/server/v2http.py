@@ -14,6 +14,7 @@ from urllib.parse import quote_from_bytes
 
 from aiohttp import web
 
+from podwire.emulator.base.go_duration import format_duration
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.core.v2 import errors, form, render
 from podwire.etcd.core.v2.errors import V2Error
@@ -335,7 +336,7 @@ class V2Handler:
             "startTime": started,
             "leaderInfo": {
                 "leader": self._member_id(),
-                "uptime": go_duration(uptime_s),
+                "uptime": format_duration(uptime_s),
                 "startTime": started,
             },
             "recvAppendRequestCnt": 0,
@@ -345,16 +346,6 @@ class V2Handler:
     def _store_stats(self) -> dict[str, int]:
         store = self._keys.store
         return {**store.statistics, "watchers": store.hub.count}
-
-
-def go_duration(seconds: float) -> str:
-    """Return a duration as Go prints it, e.g. ``1h2m3.5s``."""
-    minutes, rest = divmod(seconds, 60)
-    hours, minutes = divmod(int(minutes), 60)
-    text = f"{rest:.9f}".rstrip("0").rstrip(".") + "s"
-    if hours:
-        return f"{hours}h{minutes}m{text}"
-    return f"{minutes}m{text}" if minutes else text
 
 
 async def _read_at_most(request: web.BaseRequest, limit: int) -> bytes | None:

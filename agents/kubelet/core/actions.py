@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.kubelet.core.record import State
+from podwire.emulator.base.go_duration import format_duration
 
 if TYPE_CHECKING:
     from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord
@@ -132,7 +133,7 @@ def _back_off(pod: PodSpec, container: ContainerSpec, state: ContainerRecord) ->
     return BackOff(
         container.name,
         "CrashLoopBackOff",
-        f"back-off {_go_duration(delay)} restarting failed container={container.name} "
+        f"back-off {format_duration(delay, 0)} restarting failed container={container.name} "
         f"pod={pod.full_name}",
         f"Back-off restarting failed container {container.name} in pod {pod.full_name}",
     )
@@ -140,10 +141,3 @@ def _back_off(pod: PodSpec, container: ContainerSpec, state: ContainerRecord) ->
 
 def _backoff_now(state: ContainerRecord) -> float:
     return state.next_try_at - state.ended.finished_at if state.ended is not None else 0.0
-
-
-def _go_duration(seconds: float) -> str:
-    """``10s``, ``1m20s``, ``5m0s``: time.Duration's text for whole seconds."""
-    whole = round(seconds)
-    minutes, rest = divmod(whole, 60)
-    return f"{minutes}m{rest}s" if minutes else f"{rest}s"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from podwire.emulator.base.go_duration import format_duration
+
 STARTING = "Starting kubelet."
 EXECUTABLE_NOT_FOUND = 'exec: "{}": executable file not found in $PATH'
 SANDBOX_CHANGED = "Pod sandbox changed, it will be killed and re-created."
@@ -33,7 +35,7 @@ def pulled(image: str, seconds: float, size_bytes: int, era: str) -> str:
     """Pulled, after a pull."""
     if era != "modern":
         return f'Successfully pulled image "{image}"'
-    took = _go_duration(seconds)
+    took = format_duration(max(seconds, 0.001), 3)
     return (
         f'Successfully pulled image "{image}" in {took} ({took} including waiting). '
         f"Image size: {size_bytes} bytes."
@@ -156,9 +158,3 @@ def forward_failed(port: int, sandbox_id: str, netns: str, cause: str) -> str:
         f'namespace "{sandbox_id}", IPv4: dial tcp4 127.0.0.1:{port}: connect: {cause} '
         "IPv6 dial tcp6: address localhost: no suitable address "
     )
-
-
-def _go_duration(seconds: float) -> str:
-    if seconds < 1:
-        return f"{max(1, round(seconds * 1000))}ms"
-    return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s"

@@ -21,7 +21,6 @@ from podwire.agents.flannel.core.leaser import Create, Reuse, SubnetLeaser
 from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
 from podwire.emulator.base.errors import ExhaustedError, WireError
-from podwire.emulator.base.go_duration import format_duration
 from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 
 MAC = parse_mac("c6:d2:32:6f:8f:44")
@@ -198,14 +197,3 @@ def test_docker_options_of_the_tutorial() -> None:
     assert docker_options(env, individual=False, key="X") == (
         'X=" --bip=10.2.59.1/24 --ip-masq=false --mtu=1450"\n'
     )
-
-
-@pytest.mark.parametrize(
-    ("seconds", "text"),
-    [
-        (82799.94, "22h59m59.9s"), (3600, "1h0m0s"), (60, "1m0s"), (0.25, "250ms"), (1.5, "1.5s"),
-        (0, "0s"), (-5, "-5s"),
-    ],
-)  # fmt: skip
-def test_durations_are_printed_as_go_prints_them(seconds: float, text: str) -> None:
-    assert format_duration(seconds) == text

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.go_duration import format_duration
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.failures import go_duration
 from podwire.emulator.userland.images.agnhost.core.grpc_health import HealthConnection
 from podwire.emulator.userland.images.agnhost.serving import (
     fatal,
@@ -83,7 +83,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
             return not_found()
         made_unhealthy = request.path == "/make-not-serving"
         log(ctx, f"Mark as {'un' * made_unhealthy}healthy")
-        return text_response(go_duration(now() - began))
+        return text_response(format_duration(now() - began))
 
     connections: dict[asyncio.Transport, None] = {}
     port, http_port = options.number("port"), options.number("http-port")

@@ -8,10 +8,10 @@ from urllib.parse import unquote_plus
 
 from aiohttp import web
 
+from podwire.emulator.base.go_duration import format_duration
 from podwire.emulator.userland.images.agnhost.core.failures import (
     HEALTHY_S,
     FailureParameters,
-    go_duration,
 )
 from podwire.emulator.userland.images.agnhost.core.netexec import redirect_page, redirect_target
 from podwire.emulator.userland.images.agnhost.serving import (
@@ -40,7 +40,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
         query = query_of(request)
         match request.path:
             case "/started":
-                return text_response(go_duration(alive_s))
+                return text_response(format_duration(alive_s))
             case "/healthz":
                 if alive_s > HEALTHY_S:
                     return text_response(f"error: {alive_s:g}", 500)

@@ -41,15 +41,3 @@ class FailureParameters(NamedTuple):
         if asked.size > MAX_SIZE_KIB:
             raise ValueError(f"parameter 'size' is invalid: {asked.size} is above {MAX_SIZE_KIB}")
         return asked
-
-
-def go_duration(seconds: float) -> str:
-    """A duration as Go prints it, to the microsecond: ``1h2m3.5s``, ``12ms``."""
-    if seconds < 1:
-        return f"{seconds * 1000:.3f}".rstrip("0").rstrip(".") + "ms" if seconds else "0s"
-    minutes, rest = divmod(seconds, 60)
-    hours, minutes = divmod(int(minutes), 60)
-    shown = f"{rest:.6f}".rstrip("0").rstrip(".") + "s"
-    if hours:
-        return f"{hours}h{minutes}m{shown}"
-    return f"{minutes}m{shown}" if minutes else shown
