@@ -29,7 +29,7 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml
 	  $(PIP) --require-hashes -r /dev/stdin && wait $$!
 	$(call install,--require-hashes -r requirements-dev.lock)
 	$(call install,--no-deps --no-build-isolation -e .)
-	@$(BIN)/python -c 'import podwire.emulator.cluster.components.controlplane, podwire.emulator.cluster.components.roles'
+	@$(BIN)/python -c 'import podwire.emulator.cluster.components.controlplane, podwire.emulator.cluster.components.preload'
 	@touch $@
 
 demo: setup

@@ -98,7 +98,7 @@ def test_a_command_is_imported_when_it_is_asked_for() -> None:
 def test_nodes_carry_nothing_of_the_control_plane_and_its_start_no_web_tokens() -> None:
     code = """
         import sys
-        import podwire.emulator.cluster.components.roles
+        import podwire.emulator.cluster.components.preload
 
         theirs = ("jwt", "podwire.agents.controllers", "podwire.agents.scheduler")
         assert not [name for name in theirs if name in sys.modules]
@@ -120,7 +120,7 @@ def test_a_second_start_compiles_nothing_from_text(tmp_path: Path) -> None:
 
         generated = GeneratedCode(Path(sys.argv[1]))
         with generated.in_use():
-            import podwire.emulator.cluster.components.roles
+            import podwire.emulator.cluster.components.preload
         print(generated.learnt >= MIN_LEARNT)
         generated.save()
     """

@@ -234,12 +234,12 @@ if __name__ == "__main__":
     from podwire.agents.apiserver.definitions import shapes
     from podwire.emulator.base.cpython import immortal, order, order_file
     from podwire.emulator.base.cpython.memory import use_large_pages
-    from podwire.emulator.cluster.components import roles
+    from podwire.emulator.cluster.components import preload
     from podwire.emulator.cluster.spec import cluster_file as spec
 
     # What each cluster would compute again.
     shapes()
-    roles.share_code(network := spec.load_spec("").network)
+    preload.share_code(network := spec.load_spec("").network)
     order.move_code_together(order_file.OrderFile(network.name).order)
     if sys.version_info < (3, 14):  # there an order's recorder would no longer find the functions
         immortal.make_all_immortal()

@@ -91,13 +91,13 @@ class RoleTable:
 
     def _prepare_nodes(self) -> None:
         with self._generated.in_use():
-            from podwire.emulator.cluster.components.roles import warm_up
+            from podwire.emulator.cluster.components.preload import warm_up
 
             self._nodes = warm_up(self._plan, self._order_file)
         self._generated.save()
 
     def _configure_nodes(self) -> None:
-        from podwire.emulator.cluster.components.roles import configure
+        from podwire.emulator.cluster.components.preload import configure
 
         self._nodes = configure(self._plan)
 

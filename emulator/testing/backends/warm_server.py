@@ -140,11 +140,11 @@ def _import_all() -> None:
         for module in MODULES:
             importlib.import_module(module)
         from podwire.agents.apiserver.definitions import shapes
-        from podwire.emulator.cluster.components import control_plane_role, roles
+        from podwire.emulator.cluster.components import control_plane_role, preload
 
         control_plane_role.import_code()
         network.control_plane()
-        roles.share_code(network)
+        preload.share_code(network)
     generated.save()
     shapes()  # of all kinds: each control plane would read them
     remember_signals()
