@@ -32,8 +32,5 @@ def __getattr__(name: str) -> Any:
     if name in _PLACES:
         from importlib import import_module
 
-        from podwire.emulator.base.cpython.late_certificates import import_aiohttp
-
-        import_aiohttp()  # otherwise a quarter of this import is reading certificates
         return getattr(import_module(f"podwire.emulator.testing.{_PLACES[name]}"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -20,11 +20,11 @@ _MOVES: Final = (
     ),
     ("emulator.cluster", "emulator.base.files", "cache_files user_files"),
     ("emulator.runtime", "emulator.base.tls", "certificates tls>buffers webhook_tls>webhooks"),
-    ("emulator.runtime", "emulator.base.cpython", "memory signals late_certificates"),
+    ("emulator.runtime", "emulator.base.cpython", "memory"),
     (
         "emulator.cluster",
         "emulator.base.cpython",
-        "immortal order order_file order_recorder early_names generated_code",
+        "immortal order order_file order_recorder early_names",
     ),
     ("emulator", "emulator.net", "addr wire netstack>stack sim"),
     (

@@ -81,7 +81,7 @@ def run(args: argparse.Namespace) -> int:
         tried = [*programs, os.path.realpath(program)]
         ours = _Caller(name, arguments[:MAX_COMPARED_CHARACTERS], tried)
         _replace_process(program, args.argv, {**environment, CALLER_VARIABLE: json.dumps(ours)})
-    from podwire.emulator.base.cpython.late_certificates import import_aiohttp
+    from podwire.emulator.base.imports import import_aiohttp
 
     import_aiohttp()
     from podwire.emulator.cli.builtin_kubectl import run_builtin

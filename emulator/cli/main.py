@@ -236,12 +236,8 @@ def _load(name: str, arguments: list[str] | None) -> Verb | None:
         from podwire.emulator.base.cpython.early_names import intern_early_names
 
         intern_early_names((*arguments, networks.DEFAULT))
-        from podwire.emulator.base.cpython.generated_code import generated_code
 
-        generated = generated_code()
-        with generated.in_use():
-            verb = importlib.import_module(module)
-        generated.save()
+        verb = importlib.import_module(module)
         gc.freeze()  # or the first collection would look at all of it
         return cast("Verb", verb)
     plugin = networks.find_verb(name)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 import textwrap
-from typing import TYPE_CHECKING
 
 import pytest
 
@@ -15,9 +15,6 @@ from podwire.emulator.userland import images
 from podwire.emulator.userland.images import table as image_table
 from podwire.emulator.userland.shell import commands
 from podwire.emulator.userland.shell.commands import table as command_table
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 pytestmark = pytest.mark.e2e
 
@@ -112,42 +109,23 @@ def test_nodes_carry_nothing_of_the_control_plane_and_its_start_no_web_tokens() 
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
 
-def test_a_second_start_compiles_nothing_from_text(tmp_path: Path) -> None:
+@pytest.mark.parametrize("bundle", [None, "/some/bundle.pem"])
+def test_aiohttp_is_imported_without_the_certificate_bundle(bundle: str | None) -> None:
     code = """
-        import sys
-        from pathlib import Path
-        from podwire.emulator.base.cpython.generated_code import MIN_LEARNT, GeneratedCode
+        import os, ssl
+        from podwire.emulator.base.imports import import_aiohttp
 
-        generated = GeneratedCode(Path(sys.argv[1]))
-        with generated.in_use():
-            import podwire.emulator.cluster.components.preload
-        print(generated.learnt >= MIN_LEARNT)
-        generated.save()
-    """
-    argv = [sys.executable, "-c", textwrap.dedent(code), str(tmp_path)]
-    runs = [subprocess.run(argv, capture_output=True, text=True, check=True) for _ in range(2)]
-    assert [run.stdout for run in runs] == ["True\n", "False\n"]
-
-
-def test_aiohttp_reads_the_systems_certificates_when_somebody_needs_them() -> None:
-    code = """
-        import ssl
-        from podwire.emulator.base.cpython.late_certificates import import_aiohttp
-
+        before = dict(os.environ)
         import_aiohttp()
         from aiohttp import connector
 
-        context = connector._make_ssl_context(True)
-        late = connector._SSL_CONTEXT_VERIFIED
-        assert type(context) is ssl.SSLContext
-        assert type(late) is not ssl.SSLContext
-        assert not late.get_ca_certs()
-        late.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="localhost")
-        assert type(late) is ssl.SSLContext
-        assert late.get_ca_certs() == context.get_ca_certs()
-        assert late.verify_mode == context.verify_mode == ssl.CERT_REQUIRED
+        assert os.environ == before
+        assert not connector._SSL_CONTEXT_VERIFIED.get_ca_certs()
+        assert connector._SSL_CONTEXT_VERIFIED.verify_mode == ssl.CERT_REQUIRED
     """
-    subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
+    env = {name: value for name, value in os.environ.items() if name != "SSL_CERT_FILE"}
+    env |= {"SSL_CERT_FILE": bundle} if bundle else {}
+    subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True, env=env)
 
 
 def test_short_commands_import_no_client_of_the_api_server() -> None:
@@ -175,15 +153,21 @@ def test_nothing_else_is_imported_before_the_names_of_nodes_exist() -> None:
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)
 
 
-def test_tests_with_clusters_import_neither_certificates_nor_the_packet_filter() -> None:
+def test_a_users_process_is_not_patched_and_imports_no_packet_filter() -> None:
     code = """
-        import sys
+        import collections, dataclasses, re, signal, ssl, sys, typing
+
+        watched = (collections, dataclasses, re, signal, ssl, ssl.SSLContext, typing)
+        before = [dict(vars(each)) for each in watched]
         import podwire
 
         podwire.Cluster
         from aiohttp import connector
 
-        assert not connector._SSL_CONTEXT_VERIFIED.get_ca_certs()
+        assert [dict(vars(each)) for each in watched] == before
+        default = connector._SSL_CONTEXT_VERIFIED
+        assert type(default) is ssl.SSLContext
+        assert default.get_ca_certs() == ssl.create_default_context().get_ca_certs()
         assert "podwire.emulator.net.stack.netfilter" not in sys.modules
     """
     subprocess.run([sys.executable, "-c", textwrap.dedent(code)], check=True)

@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 import podwire
-from podwire.emulator.base.cpython.generated_code import MIN_LEARNT
 from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
 from podwire.emulator.base.cpython.order import FEW_NODES
 from podwire.emulator.base.files.cache_files import MAX_BYTECODE, keep_bytecode
@@ -79,23 +78,6 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
     assert node_with_a_pod(podwire, FEW_NODES + 1) < first - 1024
     assert imports.read_text() == ""
     assert file.stat().st_mtime_ns == written.st_mtime_ns
-
-
-def test_a_later_start_finds_all_generated_code(tmp_path: Path) -> None:
-    code = """if True:
-        from podwire.emulator.base.cpython.generated_code import generated_code
-
-        with generated_code().in_use(with_attrs=True):
-            import aiohttp
-        print(generated_code().learnt)
-        generated_code().save()
-    """
-    env = {**os.environ, "XDG_CACHE_HOME": str(tmp_path)}
-    first, later = (
-        int(subprocess.check_output([sys.executable, "-c", code], env=env | {"PYTHONHASHSEED": n}))
-        for n in "12"
-    )
-    assert later < MIN_LEARNT < first
 
 
 @pytest.mark.skipif(not HAS_IMMORTALS, reason="needs Python 3.12")

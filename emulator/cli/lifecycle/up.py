@@ -15,9 +15,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.agents import networks
-from podwire.emulator.base.cpython.generated_code import importing
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.base.imports import importing
 from podwire.emulator.base.interrupts import interrupts_deferred
 from podwire.emulator.base.open_files import check_limit
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access

@@ -22,7 +22,6 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     import socket
 
-    from podwire.emulator.base.cpython.generated_code import GeneratedCode
     from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
@@ -34,9 +33,7 @@ COLLECT_AFTER: Final = 10_000
 PRIVATE: Final = 0o600
 
 
-async def run(
-    plan: ClusterPlan, generated: GeneratedCode, listener: socket.socket | None, env: RoleEnv
-) -> None:
+async def run(plan: ClusterPlan, listener: socket.socket | None, env: RoleEnv) -> None:
     """Run the control plane of this cluster until cancelled.
 
     ``listener`` is the supervisor's socket at the API server's address.
@@ -52,10 +49,9 @@ async def run(
     local = _listen_locally(plan)
     # Imports create many objects and no garbage: collecting would be a twentieth of their time.
     gc.disable()
-    with generated.in_use():
-        import_code()
-        from podwire.emulator.cluster.components import controlplane
-    generated.save()
+    import_code()
+    from podwire.emulator.cluster.components import controlplane
+
     gc.freeze()
     gc.set_threshold(COLLECT_AFTER)
     gc.enable()

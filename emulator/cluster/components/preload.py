@@ -25,7 +25,6 @@ from podwire.emulator.base.tls.buffers import warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_role import kubeconfig
 from podwire.emulator.cluster.components.roles import is_crowd, roles_of
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
-from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.commands.table import node_commands
@@ -38,6 +37,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network import Network
     from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.net.addr import Prefix
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 

@@ -14,10 +14,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.cpython.generated_code import generated_code
-from podwire.emulator.base.cpython.late_certificates import import_aiohttp
 from podwire.emulator.base.cpython.order import FEW_NODES, intern_names
 from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.cluster.supervisor.process import run_role
 from podwire.emulator.cluster.supervisor.zygote import NODES
 
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from typing import Any
 
-    from podwire.emulator.base.cpython.generated_code import GeneratedCode
     from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
@@ -51,7 +49,6 @@ class RoleTable:
         self._plan = plan
         self._listener = listener
         self._order_file: OrderFile | None = None
-        self._generated: GeneratedCode
         self._nodes: dict[str, Role] = {}
 
     def preparations(self) -> Preparations:
@@ -60,7 +57,6 @@ class RoleTable:
         The cluster's credentials must be there before the control plane is forked.
         """
         if self._plan.is_disposable and self._plan.spec.network.name in _ready:
-            self._generated = generated_code()
             return {"etcd": None, "controlplane": None, NODES: self._configure_nodes}
         steps = {"controlplane": self._prepare_control_plane, NODES: self._prepare_nodes}
         return {"etcd": self._prepare_etcd, **steps} if self._plan.embedded_etcd else steps
@@ -71,30 +67,25 @@ class RoleTable:
             self._order_file = OrderFile(self._plan.spec.network.name)
             if len(self._plan.nodes) > FEW_NODES:
                 intern_names(self._order_file.order)
-        self._generated = generated_code()
 
     def _prepare_etcd(self) -> None:
         self._begin()
-        with self._generated.in_use():
-            import podwire.etcd.client  # noqa: F401  # most of it is the server's, too
+        import podwire.etcd.client  # noqa: F401  # most of it is the server's, too
 
     def _prepare_control_plane(self) -> None:
         """Import what both the control plane and nodes need."""
         if not self._plan.embedded_etcd:
             self._begin()
-        with self._generated.in_use(with_attrs=True):
-            import_aiohttp()
-            import podwire.agents.pod_network
-            import podwire.emulator.cluster.components.control_plane_role
-            import podwire.emulator.kube.client.informer
-            import podwire.etcd.client  # noqa: F401
+        import_aiohttp()
+        import podwire.agents.pod_network
+        import podwire.emulator.cluster.components.control_plane_role
+        import podwire.emulator.kube.client.informer
+        import podwire.etcd.client  # noqa: F401
 
     def _prepare_nodes(self) -> None:
-        with self._generated.in_use():
-            from podwire.emulator.cluster.components.preload import warm_up
+        from podwire.emulator.cluster.components.preload import warm_up
 
-            self._nodes = warm_up(self._plan, self._order_file)
-        self._generated.save()
+        self._nodes = warm_up(self._plan, self._order_file)
 
     def _configure_nodes(self) -> None:
         from podwire.emulator.cluster.components.preload import configure
@@ -133,12 +124,9 @@ class RoleTable:
         if child.role in self._nodes:
             return self._nodes[child.role]
         if child.role == "etcd":
-            with self._generated.in_use():
-                from podwire.emulator.cluster.components import etcd_role
-            self._generated.save()
+            from podwire.emulator.cluster.components import etcd_role
+
             return functools.partial(etcd_role.run, self._plan)
         from podwire.emulator.cluster.components import control_plane_role
 
-        return functools.partial(
-            control_plane_role.run, self._plan, self._generated, self._listener
-        )
+        return functools.partial(control_plane_role.run, self._plan, self._listener)

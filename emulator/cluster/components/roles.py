@@ -1,7 +1,4 @@
-"""The code and configuration of a cluster's nodes.
-
-The zygote imports this module, and with it all code of nodes, which then share its memory.
-"""
+"""The code and configuration of a cluster's nodes."""
 
 from __future__ import annotations
 
@@ -10,7 +7,6 @@ import contextlib
 import functools
 import itertools
 import os
-from collections.abc import Coroutine, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -29,7 +25,7 @@ from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Coroutine, Mapping, Sequence
     from typing import Any
 
     from podwire.emulator.base.role import RoleEnv

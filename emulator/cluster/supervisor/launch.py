@@ -12,8 +12,6 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.base.cpython.generated_code import generated_code
-from podwire.emulator.base.cpython.signals import remember_signals
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.cluster.components.role_table import RoleTable
@@ -138,14 +136,6 @@ def write_credentials(plan: ClusterPlan, now: datetime.datetime | None = None) -
     return credentials
 
 
-def _import_and_write_credentials(plan: ClusterPlan) -> None:
-    """Do it in a process that has not imported the library for certificates."""
-    generated = generated_code()
-    with generated.in_use():
-        write_credentials(plan)
-    generated.save()
-
-
 def supervise(
     plan: ClusterPlan,
     directory: ClusterDirectory,
@@ -191,7 +181,6 @@ def supervise(
         # The API server's: while that starts again, its clients wait instead of being refused.
         with contextlib.suppress(OSError):  # the API server tries again and reports the error
             listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
-        remember_signals()
         roles = RoleTable(plan, listener)
         inherited = directory.lock_for_processes()
         try:
@@ -200,7 +189,7 @@ def supervise(
             os.close(inherited)
         if AUTHORITY not in sys.modules:
             # In a process of its own, since the supervisor needs no certificate library later.
-            credentials = Helper(functools.partial(_import_and_write_credentials, plan))
+            credentials = Helper(functools.partial(write_credentials, plan))
 
         async def until_credentials() -> None:
             """Called while etcd starts."""

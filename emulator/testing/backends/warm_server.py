@@ -20,14 +20,12 @@ from typing import Final, NoReturn
 
 import msgpack
 
-from podwire.emulator.base.cpython.generated_code import generated_code
 from podwire.emulator.base.cpython.immortal import make_all_immortal
-from podwire.emulator.base.cpython.late_certificates import import_aiohttp
 from podwire.emulator.base.cpython.memory import fill_gaps, use_large_pages
 from podwire.emulator.base.cpython.order import intern_names, move_code_together
 from podwire.emulator.base.cpython.order_file import OrderFile
-from podwire.emulator.base.cpython.signals import remember_signals
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
 from podwire.emulator.cluster.components.role_table import have_ready
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -134,20 +132,16 @@ def _import_all() -> None:
     network = load_spec("").network
     order = OrderFile(network.name).order
     intern_names(order)
-    generated = generated_code()
-    with generated.in_use(with_attrs=True):
-        import_aiohttp()
-        for module in MODULES:
-            importlib.import_module(module)
-        from podwire.agents.apiserver.definitions import shapes
-        from podwire.emulator.cluster.components import control_plane_role, preload
+    import_aiohttp()
+    for module in MODULES:
+        importlib.import_module(module)
+    from podwire.agents.apiserver.definitions import shapes
+    from podwire.emulator.cluster.components import control_plane_role, preload
 
-        control_plane_role.import_code()
-        network.control_plane()
-        preload.share_code(network)
-    generated.save()
+    control_plane_role.import_code()
+    network.control_plane()
+    preload.share_code(network)
     shapes()  # of all kinds: each control plane would read them
-    remember_signals()
     _prepare_credentials()
     fill_gaps()
     move_code_together(order)
