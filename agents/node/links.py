@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
-    from podwire.emulator.net.stack.devices.impairment import Impairment
+    from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.underlay import Underlay
 
 

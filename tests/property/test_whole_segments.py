@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.net.addr import Prefix, parse_ip
-from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.underlay import Whole
 from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.net.stack.ip.fib import Route, RouteType

@@ -12,9 +12,9 @@ from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.sim.segment import Segment
 from podwire.emulator.net.sim.world import World, simulate
-from podwire.emulator.net.stack.devices.impairment import Impairment
 from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import bgp, speaker_config

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.net.stack.devices.impairment import Impairment
+    from podwire.emulator.net.faults import Impairment
 
 # The subnets of the node's pods, with commas between them.
 POD_SUBNETS: Final = "podwire.dev/pod-subnets"

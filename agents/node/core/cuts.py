@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.faults import Impairment
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

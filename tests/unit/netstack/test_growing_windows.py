@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_receive import MAX_RECEIVE_BUFFER, RECEIVE_BUFFER

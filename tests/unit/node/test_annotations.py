@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from podwire.agents.node.core.annotations import LINKS, POD_SUBNETS, network_annotations
-from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.faults import Impairment
 
 
 def test_links_are_named_only_while_they_are_not_whole() -> None:

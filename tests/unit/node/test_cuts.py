@@ -15,7 +15,7 @@ from podwire.agents.node.core.cuts import (
     parse_cuts,
 )
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.stack.devices.impairment import Impairment
+from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.underlay import Egress
 from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.net.stack.packet import Drop, DropReason

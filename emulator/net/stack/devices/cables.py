@@ -19,7 +19,7 @@ from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.stack.devices.impairment import Impairment
+    from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.plain import Veth
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.packet import Packet

@@ -2,34 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     import random
+
+    from podwire.emulator.net.faults import Impairment
 
 # Packets on their way over one link; netem's own default.  More are lost.
 MAX_WAITING: Final = 1000
 # A bit flips behind the IPv4 header, so that the packet arrives and its checksum is wrong.
 _IPV4_HEADER: Final = 20
-
-
-class Impairment(NamedTuple):
-    """``loss``, ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets.
-
-    Those that are reordered do not wait for the delay.  ``rate`` is in bits per second, 0 for no
-    limit.  With a ``port`` only packets from or to this port of TCP or UDP are concerned.
-    ``reason`` names the fault in traces.
-    """
-
-    loss: float = 0
-    reason: str = ""
-    delay_s: float = 0
-    jitter_s: float = 0
-    rate: int = 0
-    duplicate: float = 0
-    reorder: float = 0
-    corrupt: float = 0
-    port: int = 0
 
 
 class ImpairedLink:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Collection, Mapping
 
-    from podwire.emulator.net.stack.devices.impairment import Impairment
+    from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.underlay import Egress
 
 _SOURCE: Final = 12

@@ -1,0 +1,266 @@
+"""Faults as values: what is broken, what packets suffer as a result, and the JSON form.
+
+A ``LinkFault`` impairs the packets between two groups of targets.  A ``ProcessFault`` stops or
+slows a machine or one of its programs.  ``impairments`` is the only function that decides what a
+packet between two endpoints suffers.  Everything here is pure.
+"""
+
+from __future__ import annotations
+
+from dataclasses import asdict, dataclass, field
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Set
+
+# Kinds of targets; the others are the lower-case kinds of workloads, such as "deployment".
+MACHINE: Final = "machine"
+POD: Final = "pod"
+SERVICE: Final = "service"
+SELECTOR: Final = "selector"
+
+# Kinds of process faults, named after their subcommands.
+CRASH: Final = "crash"
+POWEROFF: Final = "poweroff"
+HANG: Final = "hang"
+SLOW: Final = "slow"
+_STATES: Final = {CRASH: "has crashed", POWEROFF: "is powered off", HANG: "hangs"}
+
+# Programs that can fail while their machine keeps running.
+KUBE_PROXY: Final = "kube-proxy"
+DNS: Final = "dns"
+_DNS_PORT: Final = 53
+
+
+class Impairment(NamedTuple):
+    """What one fault does to packets, in the terms of tc-netem(8); 0 disables a setting.
+
+    ``loss``, ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered
+    packets skip the delay.  ``rate`` is in bits per second.  IP packets longer than ``mtu`` are
+    dropped silently.  ``port`` restricts the fault to one TCP or UDP port.  ``reason`` names the
+    fault in traces.
+    """
+
+    loss: float = 0
+    reason: str = ""
+    delay_s: float = 0
+    jitter_s: float = 0
+    rate: int = 0
+    duplicate: float = 0
+    reorder: float = 0
+    corrupt: float = 0
+    port: int = 0
+    mtu: int = 0
+
+    def describe(self) -> str:
+        """Return the effect as a predicate, such as "is cut"."""
+        if self.loss == 100:
+            return "is cut"
+        delay = f"delays packets by {_ms(self.delay_s)}"
+        effects = {
+            f"loses {self.loss:g} % of packets": self.loss,
+            delay: self.delay_s and not self.jitter_s,
+            f"{delay} ± {_ms(self.jitter_s)}": self.jitter_s,
+            f"carries {self.rate / 1e6:g} Mbit/s": self.rate,
+            f"duplicates {self.duplicate:g} %": self.duplicate,
+            f"reorders {self.reorder:g} %": self.reorder,
+            f"corrupts {self.corrupt:g} %": self.corrupt,
+            f"drops packets larger than {self.mtu} bytes (MTU)": self.mtu,
+        }
+        return ", ".join(text for text, applies in effects.items() if applies)
+
+
+_SETTINGS: Final = tuple(name for name in Impairment._fields if name != "reason")
+
+
+@dataclass(frozen=True, slots=True)
+class Target:
+    """A machine, or the pods that a name or a label selector stands for at any moment.
+
+    ``text`` is the user's spelling, which does not count in comparisons.
+    """
+
+    kind: str
+    name: str
+    namespace: str = ""
+    text: str = field(default="", compare=False)
+
+    def __str__(self) -> str:
+        return self.text or (f"{self.namespace}/{self.name}" if self.namespace else self.name)
+
+
+def machines(*names: str) -> tuple[Target, ...]:
+    """Return the targets for these machines."""
+    return tuple(Target(MACHINE, name) for name in names)
+
+
+DNS_PODS: Final = Target(SELECTOR, "k8s-app=kube-dns", "kube-system", DNS)
+
+
+@dataclass(frozen=True, slots=True)
+class LinkFault:
+    """An impairment of the packets between ``near`` and ``far``, or only from ``near`` to ``far``.
+
+    Without ``far``, machines are separated as a group from everything else, and pods each on its
+    own.  A link property of the topology has the same form, with a ``reason`` in its impairment.
+    """
+
+    near: tuple[Target, ...]
+    far: tuple[Target, ...] = ()
+    impairment: Impairment = Impairment(loss=100)  # noqa: RUF009 - it is immutable
+    one_way: bool = False
+
+    @property
+    def targets(self) -> tuple[Target, ...]:
+        """The targets of both sides."""
+        return (*self.near, *self.far)
+
+    @property
+    def involves_pods(self) -> bool:
+        """True if the fault applies at the interfaces of pods instead of those of machines."""
+        return any(target.kind != MACHINE for target in self.targets)
+
+    def affects(self, source: Set[Target], destination: Set[Target]) -> bool:
+        """Return whether packets suffer; each endpoint is given as the targets that it matches."""
+        return self._leads(source, destination) or (
+            not self.one_way and self._leads(destination, source)
+        )
+
+    def _leads(self, source: Set[Target], destination: Set[Target]) -> bool:
+        if source.isdisjoint(self.near):
+            return False
+        if self.far:
+            return not destination.isdisjoint(self.far)
+        return destination.isdisjoint(self.near)
+
+    @property
+    def link(self) -> str:
+        """Both sides and the direction."""
+        near, far = (",".join(map(str, side)) for side in (self.near, self.far))
+        return f"{near} {'→' if self.one_way else '↔'} {far or 'all others'}"
+
+    def __str__(self) -> str:
+        port = self.impairment.port
+        return f"{self.link}{f' (port {port})' if port else ''} {self.impairment.describe()}"
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessFault:
+    """A machine or program that has crashed, is powered off, hangs, or is slow by ``delay_s``.
+
+    With ``program`` only that program fails: kube-proxy on ``machine``, or cluster DNS, which has
+    no machine.
+    """
+
+    kind: str
+    machine: str = ""
+    program: str = ""
+    delay_s: float = 0
+
+    @property
+    def place(self) -> str:
+        """The name that ``podwire heal`` takes for this fault."""
+        return "/".join(filter(None, (self.machine, self.program)))
+
+    @property
+    def keeps_state(self) -> bool:
+        """True if the process resumes when it is healed, instead of restarting."""
+        return self.kind in (HANG, SLOW)
+
+    def as_link_fault(self) -> LinkFault:
+        """Return the fault as its peers see it: packets are lost, or responses are late."""
+        late = Impairment(0 if self.delay_s else 100, f"{self} (podwire heal)", self.delay_s)
+        if self.program == DNS:
+            return LinkFault((DNS_PODS,), (), late._replace(port=_DNS_PORT), bool(self.delay_s))
+        return LinkFault(machines(self.machine), (), late)
+
+    def with_remedy(self) -> str:
+        """Return the description, and how to end the fault."""
+        cause = "" if self.program else f" (podwire {self.kind})"
+        return f"{self}{cause}; 'podwire heal {self.place}' restores it"
+
+    def __str__(self) -> str:
+        delay = f"with a {_ms(self.delay_s)} delay"
+        if self.program == DNS:
+            return f"cluster DNS {f'responds {delay}' if self.delay_s else 'is not responding'}"
+        if self.program:
+            return f"{self.place} {f'syncs changes {delay}' if self.delay_s else 'is down'}"
+        if self.kind == SLOW:
+            return f"{self.machine} is slow: it pauses for {self.delay_s:g} s at a time"
+        return f"{self.machine} {_STATES[self.kind]}"
+
+
+Fault = LinkFault | ProcessFault
+
+
+def _ms(seconds: float) -> str:
+    return f"{seconds * 1000:g} ms"
+
+
+def impairments(
+    faults: Iterable[LinkFault], source: Set[Target], destination: Set[Target]
+) -> tuple[Impairment, ...]:
+    """Return everything that a packet from ``source`` to ``destination`` suffers, in order.
+
+    Each endpoint is given as the targets that it matches; an unknown one matches none.
+    """
+    return tuple(
+        fault.impairment._replace(reason=fault.impairment.reason or f"{fault} (podwire heal)")
+        for fault in faults
+        if fault.affects(source, destination)
+    )
+
+
+def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any]:
+    """Return a fault as it is stored, sent to nodes and listed by ``podwire status -o json``.
+
+    ``pods`` are the names and addresses of the pods that it affects now.
+    """
+    link = fault if isinstance(fault, LinkFault) else fault.as_link_fault()
+    value: dict[str, Any] = {
+        "machines": [*map(str, link.near)],
+        "others": [*map(str, link.far)],
+        "one_way": link.one_way,
+        **{name: getattr(link.impairment, name) for name in _SETTINGS},
+        "pods": [[*pod] for pod in pods],
+        "program": "",
+    }
+    if isinstance(fault, ProcessFault):
+        value |= {"program": fault.program, "kind": fault.kind}
+        if fault.program == DNS:
+            value["machines"] = [name for name, _ in value["pods"]]
+        return value
+    if fault.involves_pods:
+        value["targets"] = [[*map(asdict, side)] for side in (fault.near, fault.far)]
+    if fault.impairment.reason:
+        value["reason"] = fault.impairment.reason
+    return value
+
+
+def from_json(values: Any) -> tuple[Fault, ...]:
+    """Parse a list of ``to_json`` values, also as earlier releases stored them.
+
+    Raises UsageError.
+    """
+    try:
+        return tuple(map(_parse, values))
+    except (ValueError, TypeError, LookupError, AttributeError) as error:
+        raise UsageError(f"invalid list of link faults: {error}") from None
+
+
+def _parse(value: Mapping[str, Any]) -> Fault:
+    program, delay_s = value.get("program", ""), value.get("delay_s", 0)
+    if program or "kind" in value:
+        kind = value.get("kind") or (SLOW if delay_s else CRASH)
+        return ProcessFault(kind, "" if program == DNS else value["machines"][0], program, delay_s)
+    sides = (value["machines"], value["others"])
+    if "targets" in value:
+        near, far = (tuple(Target(**each) for each in side) for side in value["targets"])
+    elif value.get("pods"):
+        near, far = (tuple(Target(POD, *key.split("/")[::-1]) for key in side) for side in sides)
+    else:
+        near, far = (machines(*side) for side in sides)
+    settings = {name: value[name] for name in Impairment._fields if name in value}
+    return LinkFault(near, far, Impairment(**{"loss": 100, **settings}), bool(value.get("one_way")))
