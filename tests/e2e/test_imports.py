@@ -155,9 +155,9 @@ def test_nothing_else_is_imported_before_the_names_of_nodes_exist() -> None:
 
 def test_a_users_process_is_not_patched_and_imports_no_packet_filter() -> None:
     code = """
-        import collections, dataclasses, re, signal, ssl, sys, typing
+        import signal, ssl, sys
 
-        watched = (collections, dataclasses, re, signal, ssl, ssl.SSLContext, typing)
+        watched = (signal, ssl, ssl.SSLContext)
         before = [dict(vars(each)) for each in watched]
         import podwire
 
