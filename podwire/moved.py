@@ -99,10 +99,112 @@ _MOVES: Final = (
     ("agents.kubelet", "agents.kubelet.api", "server exec_stream http_proxy port_forward tunnel"),
 )
 
-MOVED: Final = {
-    f"{old}.{name.partition('>')[0]}": f"{new}.{name.rpartition('>')[2]}"
-    for old, new, names in _MOVES
-    for name in names.split()
-}
+# The same for modules that were then grouped into subpackages; the old package is today's name.
+_GROUPED: Final = (
+    (
+        "agents.apiserver",
+        "agents.apiserver.handlers",
+        "batches computed discovery event_batches health heartbeats metrics rest subresources "
+        "watching",
+    ),
+    (
+        "agents.apiserver",
+        "agents.apiserver.registry",
+        "objects crds conversion quotas allocators services ip_addresses installed_dns "
+        "bootstrap evictions",
+    ),
+    (
+        "agents.apiserver",
+        "agents.apiserver.storage",
+        "cache store etcd_store compaction revisions watchers lists sharing>worker_pool",
+    ),
+    ("agents.apiserver", "agents.apiserver.proxy", "nodeproxy httpproxy portforward spdy streams"),
+    (
+        "agents.apiserver",
+        "agents.apiserver.protocol",
+        "call inner_request>request negotiate body protobuf forms streaming patching",
+    ),
+    ("agents.apiserver", "agents.apiserver.authentication", "auth>authenticator tokens"),
+    ("agents.apiserver", "agents.apiserver.openapi", "openapi>documents swagger"),
+    (
+        "emulator.kube.apimachinery",
+        "emulator.kube.apimachinery.patch",
+        "applyconfigurations fieldset jsonpatches lastapplied mergepatch serverside strategic",
+    ),
+    (
+        "emulator.kube.apimachinery",
+        "emulator.kube.apimachinery.schema",
+        "schemaformats>formats schemarules>rules schemashapes>shapes structural",
+    ),
+    (
+        "emulator.kube.apimachinery",
+        "emulator.kube.apimachinery.policy",
+        "disruptions limitranger podsecurity quota",
+    ),
+    (
+        "emulator.kube.apimachinery.kinds.core",
+        "emulator.kube.apimachinery.kinds.core.validation",
+        "claimvalidation>claims configdata limitvalidation>limits quotavalidation>quotas "
+        "servicevalidation>services volumevalidation>volumes",
+    ),
+    (
+        "emulator.userland.images",
+        "emulator.userland.images.tools",
+        "alpine busybox centos curl debian dnsutils kubectl netshoot network_multitool ubuntu",
+    ),
+    (
+        "emulator.userland.images",
+        "emulator.userland.images.demos",
+        "color dockercoins_hasher dockercoins_rng dockercoins_webui dockercoins_worker "
+        "gb_frontend gb_redis_follower gb_redisslave hello hello_app hello_app_cdn "
+        "hello_app_tls hello_frontend hello_go_gke hpa_example kubernetes_bootcamp kubia "
+        "kubia_unhealthy node_hello webapp_color",
+    ),
+    (
+        "emulator.userland.shell.commands.text",
+        "emulator.userland.shell.commands.binary",
+        "base64 checksum od",
+    ),
+    (
+        "emulator.userland.shell.commands.text",
+        "emulator.userland.shell.commands.output",
+        "echo printf seq yes",
+    ),
+    (
+        "emulator.userland.shell.commands.system",
+        "emulator.userland.shell.commands.processes",
+        "kill pgrep ps sleep timeout watch",
+    ),
+    (
+        "emulator.userland.shell.commands.kubectl.verbs",
+        "emulator.userland.shell.commands.kubectl.verbs.debugging",
+        "attach describe exec logs portforward proxy",
+    ),
+    ("etcd.core", "etcd.core.encoding", "bbolt crc32c gateway_json gojson protowire"),
+    ("etcd.server", "etcd.server.crypto", "auth_hash>passwords auth_jwt>jwt selfcert"),
+)
+
+
+def _expand(moves: tuple[tuple[str, str, str], ...]) -> dict[str, str]:
+    return {
+        f"{old}.{name.partition('>')[0]}": f"{new}.{name.rpartition('>')[2]}"
+        for old, new, names in moves
+        for name in names.split()
+    }
+
+
+def _all_moves() -> dict[str, str]:
+    """Map both earlier names of a module that moved twice to its current name."""
+    first, second = _expand(_MOVES), _expand(_GROUPED)
+    twice = {
+        old + name.removeprefix(package): current
+        for old, package in first.items()
+        for name, current in second.items()
+        if name.startswith(f"{package}.")
+    }
+    return first | second | twice
+
+
+MOVED: Final = _all_moves()
 # Packages whose modules went to several others.
 DISSOLVED: Final = ("emulator.runtime",)

@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
-from podwire.agents.apiserver import bootstrap
 from podwire.agents.apiserver.admission.calls import WebhookCalls
 from podwire.agents.apiserver.admission.control import AdmissionControl
 from podwire.agents.apiserver.aggregation.core import identity
 from podwire.agents.apiserver.aggregation.services import Aggregation
-from podwire.agents.apiserver.auth import Authenticator
-from podwire.agents.apiserver.cache import Cache
-from podwire.agents.apiserver.conversion import Converter
-from podwire.agents.apiserver.crds import Definitions
-from podwire.agents.apiserver.discovery import Discovery
-from podwire.agents.apiserver.nodeproxy import NodeProxy
-from podwire.agents.apiserver.objects import Objects
-from podwire.agents.apiserver.rest import Rest
+from podwire.agents.apiserver.authentication.authenticator import Authenticator
+from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
+from podwire.agents.apiserver.handlers.discovery import Discovery
+from podwire.agents.apiserver.handlers.rest import Rest
+from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+from podwire.agents.apiserver.registry import bootstrap
+from podwire.agents.apiserver.registry.conversion import Converter
+from podwire.agents.apiserver.registry.crds import Definitions
+from podwire.agents.apiserver.registry.objects import Objects
+from podwire.agents.apiserver.registry.services import ServiceAddresses
 from podwire.agents.apiserver.server import ApiServer
-from podwire.agents.apiserver.services import ServiceAddresses
-from podwire.agents.apiserver.sharing import Threads
-from podwire.agents.apiserver.tokens import ServiceAccountTokens
+from podwire.agents.apiserver.storage.cache import Cache
+from podwire.agents.apiserver.storage.worker_pool import Threads
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.host.sockets.guard import FOR_ALL
@@ -46,11 +46,11 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Callable
 
-    from podwire.agents.apiserver.auth import SignedTokens
+    from podwire.agents.apiserver.authentication.authenticator import SignedTokens
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.apiserver.inside import InsideAccess
     from podwire.agents.apiserver.rbac.gate import Gate
-    from podwire.agents.apiserver.store import Store
+    from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Obj
 
@@ -91,8 +91,8 @@ async def run_apiserver(
     ``listener`` is the socket to serve, if it listens already.  Clients in the same process come
     from ``inside``, and those of this user may use ``local``, where there is no TLS.
     """
-    from podwire.agents.apiserver.compaction import keep_compacting
-    from podwire.agents.apiserver.etcd_store import EtcdStore
+    from podwire.agents.apiserver.storage.compaction import keep_compacting
+    from podwire.agents.apiserver.storage.etcd_store import EtcdStore
     from podwire.etcd.client import EtcdClient
 
     async with (

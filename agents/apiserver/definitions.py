@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.config import GZIP
-from podwire.agents.apiserver.protobuf import Decoder
-from podwire.emulator.kube.apimachinery.schemashapes import ROOT
+from podwire.agents.apiserver.protocol.protobuf import Decoder
+from podwire.emulator.kube.apimachinery.schema.shapes import ROOT
 from podwire.emulator.kube.apimachinery.shapes import Shapes
 
 if TYPE_CHECKING:

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from aiohttp import web
 
-from podwire.agents.apiserver.call import Call
 from podwire.agents.apiserver.config import UserInfo
-from podwire.agents.apiserver.inner_request import inner_request
-from podwire.agents.apiserver.lists import Selection
-from podwire.agents.apiserver.sharing import select
-from podwire.agents.apiserver.watching import Watcher
+from podwire.agents.apiserver.handlers.watching import Watcher
+from podwire.agents.apiserver.protocol.call import Call
+from podwire.agents.apiserver.protocol.request import inner_request
+from podwire.agents.apiserver.storage.lists import Selection
+from podwire.agents.apiserver.storage.worker_pool import select
 from podwire.emulator.kube.apimachinery.convert import from_storage
 from podwire.emulator.kube.apimachinery.status import StatusError, expired
 from podwire.emulator.kube.client.answers import WatchEvent
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
 
     from podwire.agents.apiserver.aggregation.services import Aggregation
-    from podwire.agents.apiserver.cache import Cache, Entry
     from podwire.agents.apiserver.server import ApiServer
+    from podwire.agents.apiserver.storage.cache import Cache, Entry
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
     from podwire.emulator.kube.client.config import KubeConfig

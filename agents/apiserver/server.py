@@ -6,14 +6,14 @@ import asyncio
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.apiserver import health, subresources
-from podwire.agents.apiserver.auth import user_object
-from podwire.agents.apiserver.batches import serve_batch
-from podwire.agents.apiserver.call import Call
-from podwire.agents.apiserver.computed import Computed
-from podwire.agents.apiserver.heartbeats import Heartbeats
-from podwire.agents.apiserver.metrics import Metrics
-from podwire.agents.apiserver.negotiate import accepted, indent, respond
+from podwire.agents.apiserver.authentication.authenticator import user_object
+from podwire.agents.apiserver.handlers import health, subresources
+from podwire.agents.apiserver.handlers.batches import serve_batch
+from podwire.agents.apiserver.handlers.computed import Computed
+from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
+from podwire.agents.apiserver.handlers.metrics import Metrics
+from podwire.agents.apiserver.protocol.call import Call
+from podwire.agents.apiserver.protocol.negotiate import accepted, indent, respond
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import is_exhausted
 from podwire.emulator.base.stretches import Measured, StepClock
@@ -39,14 +39,14 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.agents.apiserver.aggregation.services import Aggregation
-    from podwire.agents.apiserver.auth import Authenticator
+    from podwire.agents.apiserver.authentication.authenticator import Authenticator
+    from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.agents.apiserver.crds import Definitions
-    from podwire.agents.apiserver.discovery import Discovery
-    from podwire.agents.apiserver.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.handlers.discovery import Discovery
+    from podwire.agents.apiserver.handlers.rest import Rest
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.agents.apiserver.rbac.gate import Gate
-    from podwire.agents.apiserver.rest import Rest
-    from podwire.agents.apiserver.tokens import ServiceAccountTokens
+    from podwire.agents.apiserver.registry.crds import Definitions
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
@@ -201,7 +201,7 @@ class ApiServer:
     async def _openapi(
         self, request: web.BaseRequest, version: str, path: str
     ) -> web.StreamResponse:
-        from podwire.agents.apiserver import openapi
+        from podwire.agents.apiserver.openapi import documents as openapi
 
         apart, custom = self._rest.objects.threads.apart, self._definitions
         if version == "v2" and not path:
@@ -257,7 +257,7 @@ class ApiServer:
         if resource.strategy.is_measured:
             return await self._metrics.serve(call)
         if subresource == "proxy" and resource.subresource("proxy") is not None:
-            from podwire.agents.apiserver import httpproxy
+            from podwire.agents.apiserver.proxy import httpproxy
 
             await self._connect(call)
             return await httpproxy.serve(self._nodes, call, rest[3:])
@@ -284,7 +284,7 @@ class ApiServer:
         resource = self._registry.get("", "v1", rest[0])
         if resource.subresource("proxy") is None or resource.namespaced != bool(namespace):
             raise no_such_path()
-        from podwire.agents.apiserver import httpproxy
+        from podwire.agents.apiserver.proxy import httpproxy
 
         call = Call(request, user, resource, namespace, rest[1], "proxy")
         return await httpproxy.serve(self._nodes, call, rest[2:])

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.etcd.client.model import kv_from
-from podwire.etcd.core.protowire import varint
+from podwire.etcd.core.encoding.protowire import varint
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from podwire.etcd.core import bbolt
 from podwire.etcd.core.auth import Role, User
+from podwire.etcd.core.encoding import bbolt
+from podwire.etcd.core.encoding.protowire import varint
 from podwire.etcd.core.engine import ALARMS
 from podwire.etcd.core.errors import CorruptionError
 from podwire.etcd.core.mvcc import KeyValue, kv_message
 from podwire.etcd.core.pb import kv_pb2
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.core.protowire import varint
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from podwire.etcd.core import guarded_puts, txn, wal
 from podwire.etcd.core.auth import AuthStore
 from podwire.etcd.core.counts import OperationCounts
+from podwire.etcd.core.encoding.protowire import varint
 from podwire.etcd.core.errors import (
     CORRUPT,
     EMPTY_KEY,
@@ -26,7 +27,6 @@ from podwire.etcd.core.errors import (
 from podwire.etcd.core.lease import Lease, LeaseTable
 from podwire.etcd.core.mvcc import Store
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.core.protowire import varint
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.etcd.core.encoding.protowire import varint
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.core.protowire import varint
 
 if TYPE_CHECKING:
     from collections.abc import Container

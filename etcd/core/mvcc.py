@@ -17,7 +17,7 @@ from itertools import chain, islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.etcd.core.crc32c import crc32c
+from podwire.etcd.core.encoding.crc32c import crc32c
 from podwire.etcd.core.errors import COMPACTED, FUTURE_REVISION, EtcdError
 from podwire.etcd.core.sortedkeys import SortedKeys
 from podwire.etcd.core.versions import Changes, Compaction, KeyValue, Rows, consume, kv_message

@@ -14,11 +14,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from podwire.etcd.core.encoding.protowire import varint
 from podwire.etcd.core.errors import DUPLICATE_WATCH_ID, EMPTY_WATCHER_RANGE, TOO_MANY_REQUESTS
 from podwire.etcd.core.mvcc import interval, kv_message
 from podwire.etcd.core.pb import kv_pb2
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.core.protowire import varint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

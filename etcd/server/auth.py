@@ -18,7 +18,7 @@ from podwire.etcd.core.auth_perms import Permission
 from podwire.etcd.core.auth_tokens import LETTERS, SimpleTokens, TokenProvider
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.server.auth_hash import PasswordChecks, PasswordHasher
+from podwire.etcd.server.crypto.passwords import PasswordChecks, PasswordHasher
 
 if TYPE_CHECKING:
     import asyncio
@@ -83,7 +83,7 @@ def token_provider(config: EtcdConfig, env: RoleEnv) -> TokenProvider:
     if kind == "jwt":
         # Imported here because it loads all of asymmetric cryptography, which simple tokens don't
         # need.
-        from podwire.etcd.server.auth_jwt import JwtTokens
+        from podwire.etcd.server.crypto.jwt import JwtTokens
 
         return JwtTokens.from_options(options, env.clock.time)
     raise UsageError(f"--auth-token: {kind!r} is unknown; use simple or jwt,…")

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from aiohttp import web
 from google.protobuf import message_factory
 
-from podwire.etcd.core import gateway_json, gojson
+from podwire.etcd.core.encoding import gateway_json, gojson
+from podwire.etcd.core.encoding.gojson import GoJsonError
 from podwire.etcd.core.errors import TOO_MANY_REQUESTS, Code, EtcdError
-from podwire.etcd.core.gojson import GoJsonError
 from podwire.etcd.core.pb import rpc_pb2, v3election_pb2, v3lock_pb2
 from podwire.etcd.server.auth import Credentials
 from podwire.etcd.server.services import unknown_method

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
-from podwire.etcd.core import gojson
+from podwire.etcd.core.encoding import gojson
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.config import CLUSTER_VERSION, SERVER_VERSION
 from podwire.etcd.server.gateway import Gateway

@@ -11,7 +11,7 @@ import hashlib
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.etcd.core import backup
-from podwire.etcd.core.crc32c import crc32c
+from podwire.etcd.core.encoding.crc32c import crc32c
 from podwire.etcd.core.errors import EtcdError
 from podwire.etcd.core.mvcc import kv_message
 from podwire.etcd.core.pb import rpc_pb2 as pb

@@ -442,7 +442,7 @@ def load_self_signed_certificate(context: ssl.SSLContext, config: EtcdConfig, no
     """Load the certificate for auto_tls from the data directory, where it is made and renewed."""
     if config.cert_file is not None:
         return
-    from podwire.etcd.server.selfcert import self_signed
+    from podwire.etcd.server.crypto.selfcert import self_signed
 
     hosts = dict.fromkeys(address.host for address in config.listen_at if address.host)
     directory = Path(config.data_dir, "fixtures", "client")

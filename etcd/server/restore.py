@@ -14,7 +14,8 @@ import os
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.etcd.core import backup, bbolt
+from podwire.etcd.core import backup
+from podwire.etcd.core.encoding import bbolt
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.identity import derive_ids
 from podwire.etcd.server.storage import Storage

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.apiserver.config import StorageRoot
-from podwire.agents.apiserver.etcd_store import EtcdStore
+from podwire.agents.apiserver.storage.etcd_store import EtcdStore
 from podwire.agents.calico.parts.control_plane import calico_admission
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources

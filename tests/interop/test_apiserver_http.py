@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver import bootstrap
 from podwire.agents.apiserver.config import MAX_BODY_BYTES, WATCH_RING
+from podwire.agents.apiserver.registry import bootstrap
 from tests.support.api_servers import TOKEN, api_server, kubelet
 
 if TYPE_CHECKING:

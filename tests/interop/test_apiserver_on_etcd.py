@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver.etcd_store import EtcdStore
+from podwire.agents.apiserver.storage.etcd_store import EtcdStore
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.role import RoleEnv
 from podwire.emulator.kube.client.rest import EVENT_BATCH

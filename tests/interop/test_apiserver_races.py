@@ -12,16 +12,16 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from podwire.agents.apiserver import watching
-from podwire.agents.apiserver.cache import Cache, Entry, Event, object_key
 from podwire.agents.apiserver.config import MAX_WATCH_BACKLOG
-from podwire.agents.apiserver.forms import OBJECT_KINDS, Form
-from podwire.agents.apiserver.lists import Selection
-from podwire.agents.apiserver.negotiate import accepted
-from podwire.agents.apiserver.objects import Objects
-from podwire.agents.apiserver.services import ServiceAddresses
-from podwire.agents.apiserver.streams import MAX_WAITING_FRAMES, STDIN, _SpdyConnection
-from podwire.agents.apiserver.watching import Watcher, WatchRequest
+from podwire.agents.apiserver.handlers import watching
+from podwire.agents.apiserver.handlers.watching import Watcher, WatchRequest
+from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
+from podwire.agents.apiserver.protocol.negotiate import accepted
+from podwire.agents.apiserver.proxy.streams import MAX_WAITING_FRAMES, STDIN, _SpdyConnection
+from podwire.agents.apiserver.registry.objects import Objects
+from podwire.agents.apiserver.registry.services import ServiceAddresses
+from podwire.agents.apiserver.storage.cache import Cache, Entry, Event, object_key
+from podwire.agents.apiserver.storage.lists import Selection
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.kube.apimachinery.fieldselector import FieldSelector
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
     from pathlib import Path
 
-    from podwire.agents.apiserver.store import Written
+    from podwire.agents.apiserver.storage.store import Written
 
 MAPS = Registry(load_kinds()).get("", "v1", "configmaps")
 KEY = object_key("configmaps", "default", "m")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver.lists import ListPages
+from podwire.agents.apiserver.storage.lists import ListPages
 from podwire.emulator.base.rng import seeded_rng
 from tests.support.api_servers import TOKEN, World, api_server
 

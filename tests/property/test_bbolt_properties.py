@@ -7,8 +7,8 @@ import contextlib
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from podwire.etcd.core import bbolt
-from podwire.etcd.core.bbolt import Bucket, Database
+from podwire.etcd.core.encoding import bbolt
+from podwire.etcd.core.encoding.bbolt import Bucket, Database
 from podwire.etcd.core.errors import CorruptionError
 from tests.support.run_out import run_out
 

@@ -11,8 +11,8 @@ from google.protobuf import json_format
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.etcd.core import gateway_json, gojson
-from podwire.etcd.core.gojson import GoJsonError, Scanner, UnfinishedError
+from podwire.etcd.core.encoding import gateway_json, gojson
+from podwire.etcd.core.encoding.gojson import GoJsonError, Scanner, UnfinishedError
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.gateway import METHODS
 

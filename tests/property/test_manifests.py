@@ -13,8 +13,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.agents.apiserver import body, definitions
-from podwire.agents.apiserver.negotiate import JSON, PROTOBUF, YAML
+from podwire.agents.apiserver import definitions
+from podwire.agents.apiserver.protocol import body
+from podwire.agents.apiserver.protocol.negotiate import JSON, PROTOBUF, YAML
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubeproxy.core.model import read_service, read_slices
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds

@@ -9,11 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.apiserver.definitions import protobuf_decoder, shapes
-from podwire.agents.apiserver.spdy import SpdyError, SpdyServer
+from podwire.agents.apiserver.proxy.spdy import SpdyError, SpdyServer
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.kube.apimachinery import mergepatch, strategic, strict
+from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
 from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.patch import mergepatch, strategic
 
 names = st.sampled_from(["a", "b", "c", "d"])
 images = st.sampled_from(["x:1", "x:2", "y"])

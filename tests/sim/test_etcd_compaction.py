@@ -7,7 +7,7 @@ import logging
 
 import pytest
 
-from podwire.agents.apiserver.compaction import INTERVAL_S, KEY, keep_compacting
+from podwire.agents.apiserver.storage.compaction import INTERVAL_S, KEY, keep_compacting
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.client import EtcdClient, EtcdError
 from tests.support.simulated_etcd import serve_etcd

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.apiserver.heartbeats import renewed
+from podwire.agents.apiserver.handlers.heartbeats import renewed
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.virtual.cluster import ADMIN, VirtualCluster, access_of
 from podwire.emulator.kube.client.heartbeats import USUAL_AFTER_FAILURE, KubeletClient

@@ -25,7 +25,7 @@ from cryptography.x509.oid import NameOID
 
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.apiserver.daemon import serve
-from podwire.agents.apiserver.store import Change, Stored, Written
+from podwire.agents.apiserver.storage.store import Change, Stored, Written
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.role import RoleEnv
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from podwire.agents.apiserver.inside import InsideAccess
-    from podwire.agents.apiserver.store import Store
+    from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.base.clock import Clock
 
 TOKEN = "test-token"

@@ -19,7 +19,7 @@ from aiohttp import web
 from podwire.agents.apiserver.definitions import shapes
 from podwire.emulator.base.clock import Clock, real_clock
 from podwire.emulator.base.rng import seeded_rng
-from podwire.emulator.kube.apimachinery import mergepatch, strategic
+from podwire.emulator.kube.apimachinery.patch import mergepatch, strategic
 from podwire.emulator.kube.client import resource as resource_constants
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.controller import Controller

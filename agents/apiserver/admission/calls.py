@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 
 import aiohttp
 
-from podwire.agents.apiserver import httpproxy
+from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 if TYPE_CHECKING:
-    from podwire.agents.apiserver.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Bytes of an answer, which may patch the largest object.

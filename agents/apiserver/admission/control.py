@@ -12,11 +12,11 @@ from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
 from podwire.agents.apiserver.admission.core.request import GROUP, AdmissionRequest, attributes
 from podwire.agents.apiserver.admission.core.typed import Types
 from podwire.agents.apiserver.definitions import shapes, with_types
-from podwire.emulator.kube.apimachinery import podsecurity
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.lifecycle import complete_create
 from podwire.emulator.kube.apimachinery.objects import copy_json, dig, items, name_of
+from podwire.emulator.kube.apimachinery.policy import podsecurity
 
 if TYPE_CHECKING:
     import logging
@@ -26,10 +26,10 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.request import Asked
     from podwire.agents.apiserver.admission.policies import Policies
     from podwire.agents.apiserver.admission.webhooks import Caller, Webhooks
-    from podwire.agents.apiserver.cache import Cache
-    from podwire.agents.apiserver.call import Call
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.agents.apiserver.sharing import Threads
+    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.storage.cache import Cache
+    from podwire.agents.apiserver.storage.worker_pool import Threads
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 

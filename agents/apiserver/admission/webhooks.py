@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from podwire.agents.apiserver.admission.calls import CallError
 from podwire.agents.apiserver.admission.core import review
 from podwire.agents.apiserver.admission.core.request import selectors_fit, version_meant
-from podwire.agents.apiserver.patching import json_patch
+from podwire.agents.apiserver.protocol.patching import json_patch
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
 from podwire.emulator.kube.apimachinery.objects import dump_json, items, name_of
 from podwire.emulator.kube.apimachinery.status import StatusError, forbidden, internal
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
-    from podwire.agents.apiserver.sharing import Threads
+    from podwire.agents.apiserver.storage.worker_pool import Threads
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 

@@ -10,7 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final, TypeVar
 from urllib.parse import urlsplit
 
-from podwire.agents.apiserver.httpproxy import service_endpoint
+from podwire.agents.apiserver.proxy.httpproxy import service_endpoint
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     import ssl as ssl_module
     from collections.abc import Callable
 
-    from podwire.agents.apiserver.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.emulator.net.aio.relay import Stream
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)

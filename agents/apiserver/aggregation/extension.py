@@ -12,11 +12,11 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from podwire.agents.apiserver import httpproxy
 from podwire.agents.apiserver.aggregation.core.identity import passed_on, user_headers
 from podwire.agents.apiserver.aggregation.dialing import ServiceNetwork, host_of
 from podwire.agents.apiserver.config import UserInfo
-from podwire.agents.apiserver.streaming import refuse_foreign_page
+from podwire.agents.apiserver.protocol.streaming import refuse_foreign_page
+from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.apiserver.config import FrontProxy
-    from podwire.agents.apiserver.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 # As whom the API server asks for itself.

@@ -11,7 +11,7 @@ from podwire.agents.apiserver.aggregation.core.groups import (
     local_service,
     served_here,
 )
-from podwire.agents.apiserver.cache import object_key
+from podwire.agents.apiserver.storage.cache import object_key
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import KIND as APISERVICE
 from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, prepare_create
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json, name_of
@@ -20,8 +20,8 @@ from podwire.emulator.kube.apimachinery.status import StatusError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    from podwire.agents.apiserver.cache import Entry
-    from podwire.agents.apiserver.objects import Objects
+    from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.agents.apiserver.storage.cache import Entry
     from podwire.emulator.kube.apimachinery.resources import Registry
 
 

@@ -39,8 +39,8 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.agents.apiserver.config import FrontProxy, UserInfo
-    from podwire.agents.apiserver.nodeproxy import NodeProxy
-    from podwire.agents.apiserver.objects import Objects
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+    from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 
-from podwire.agents.apiserver.streaming import SAME_SITE_COOKIE
+from podwire.agents.apiserver.protocol.streaming import SAME_SITE_COOKIE
 from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:

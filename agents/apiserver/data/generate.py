@@ -11,7 +11,7 @@ Output, all gzip without a timestamp so that a rebuild is byte-identical:
 - ``shapes.json.gz``     the types' fields and merge keys (emulator/kube/apimachinery/shapes.py)
 - ``openapi_v3/*.gz``    one OpenAPI v3 document per group and version
 - ``openapi_v2.pb.gz``   one OpenAPI v2 document in gnostic's protobuf, for kubectl up to 1.28
-- ``protobuf.json.gz``   message tables for request bodies (agents/apiserver/protobuf.py)
+- ``protobuf.json.gz``   message tables for request bodies (agents/apiserver/protocol/protobuf.py)
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ from podwire.emulator.kube.apimachinery.status import StatusError
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.agents.apiserver.objects import Objects
+    from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.apiserver.config import UserInfo
 
 if TYPE_CHECKING:
-    from podwire.agents.apiserver.tokens import ServiceAccountTokens
+    from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
 
 _PREFIX: Final = b"component."
 # Users whose tokens are remembered, so that a request does not cost a signature: a few a node.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.apiserver.auth import user_object
+from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.rbac.core import reviews
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, refusal
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.agents.apiserver.cache import Cache
     from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Lookup, ResourceType, Strategy
 

@@ -17,7 +17,7 @@ from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
-from podwire.emulator.kube.apimachinery.disruptions import covers
+from podwire.emulator.kube.apimachinery.policy.disruptions import covers
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import (
     controller_of,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
-from podwire.emulator.kube.apimachinery.quota import hard_of, used_of
+from podwire.emulator.kube.apimachinery.policy.quota import hard_of, used_of
 from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of
 from podwire.emulator.kube.client.resource import RESOURCEQUOTAS
 

@@ -8,7 +8,7 @@ from podwire.agents.controllers.resourcequota.core import plan_status
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.apimachinery.quota import counted_kinds
+from podwire.emulator.kube.apimachinery.policy.quota import counted_kinds
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import key_of, namespace_of
 from podwire.emulator.kube.client.resource import (

@@ -28,7 +28,7 @@ HOP_BY_HOP: Final = frozenset(
     )
 )
 CONNECT_TIMEOUT_S: Final = 10.0
-# Between API server and kubelet: see agents/apiserver/httpproxy.py.
+# Between API server and kubelet: see agents/apiserver/proxy/httpproxy.py.
 SERVER_NAME: Final = "Podwire-Server-Name"
 AUTHORITIES: Final = "Podwire-Authorities"
 UNREACHED: Final = "Podwire-Unreached"

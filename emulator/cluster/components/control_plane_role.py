@@ -69,8 +69,8 @@ def _listen_locally(plan: ClusterPlan) -> socket.socket | None:
 
 def import_code() -> None:
     """Import all that a control plane runs."""
-    import podwire.agents.apiserver.compaction
-    import podwire.agents.apiserver.etcd_store
+    import podwire.agents.apiserver.storage.compaction
+    import podwire.agents.apiserver.storage.etcd_store
     import podwire.emulator.cluster.components.controlplane  # noqa: F401
     from podwire.agents.controllers import table
     from podwire.emulator.kube.apimachinery.kinds.table import load_kinds

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.apiserver.bootstrap import NAMESPACES
+from podwire.agents.apiserver.registry.bootstrap import NAMESPACES
 from podwire.agents.controllers.ingress.core import ingress_classes
 from podwire.agents.controllers.persistentvolume.core import default_class
 from podwire.agents.controllers.rootcacertpublisher.core import plan_root_ca

@@ -24,9 +24,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.apiserver.daemon import serve_at
-from podwire.agents.apiserver.etcd_store import EtcdStore
 from podwire.agents.apiserver.inside import InsideAccess
 from podwire.agents.apiserver.rbac.component_tokens import component_token
+from podwire.agents.apiserver.storage.etcd_store import EtcdStore
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.daemon import run_kubelet

@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 
 from podwire.agents.apiserver.definitions import shapes
-from podwire.emulator.kube.apimachinery import fieldset, lastapplied, serverside
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.patch import fieldset, lastapplied, serverside
+from podwire.emulator.kube.apimachinery.patch.serverside import Manager
 from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
-from podwire.emulator.kube.apimachinery.schemashapes import ROOT, schema_shapes
-from podwire.emulator.kube.apimachinery.serverside import Manager
+from podwire.emulator.kube.apimachinery.schema.shapes import ROOT, schema_shapes
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 DEPLOYMENTS = Registry(load_kinds()).get("apps", "v1", "deployments")

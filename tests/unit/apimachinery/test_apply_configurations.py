@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from podwire.agents.apiserver.definitions import shapes
-from podwire.emulator.kube.apimachinery.applyconfigurations import ConfigurationError, merge
-from podwire.emulator.kube.apimachinery.schemashapes import ROOT, schema_shapes
+from podwire.emulator.kube.apimachinery.patch.applyconfigurations import ConfigurationError, merge
+from podwire.emulator.kube.apimachinery.schema.shapes import ROOT, schema_shapes
 
 Obj = dict[str, Any]
 DEPLOYMENT = "apps.v1.Deployment"

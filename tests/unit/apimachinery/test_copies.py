@@ -7,13 +7,13 @@ import copy
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.kube.apimachinery import mergepatch
 from podwire.emulator.kube.apimachinery.objects import (
     apart,
     copy_json,
     copy_without_nulls,
     drop_nulls,
 )
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 names = st.sampled_from(["a", "b", "lastProbeTime"])
 documents = st.recursive(

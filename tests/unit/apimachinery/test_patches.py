@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from podwire.agents.apiserver.definitions import shapes
-from podwire.emulator.kube.apimachinery import jsonpatches, mergepatch, strategic
+from podwire.emulator.kube.apimachinery.patch import jsonpatches, mergepatch, strategic
 
 DEPLOYMENT = "apps.v1.Deployment"
 

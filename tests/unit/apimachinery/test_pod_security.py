@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.kube.apimachinery.podsecurity import Limit, findings, limits_of, told
+from podwire.emulator.kube.apimachinery.policy.podsecurity import Limit, findings, limits_of, told
 
 GOOD: dict[str, Any] = {
     "allowPrivilegeEscalation": False,

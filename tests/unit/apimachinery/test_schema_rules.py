@@ -8,8 +8,8 @@ import pytest
 
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.definitionschema import check_schema
 from podwire.emulator.kube.apimachinery.resources import Strategy
-from podwire.emulator.kube.apimachinery.schemarules import with_rules
-from podwire.emulator.kube.apimachinery.structural import validate
+from podwire.emulator.kube.apimachinery.schema.rules import with_rules
+from podwire.emulator.kube.apimachinery.schema.structural import validate
 
 Obj = dict[str, Any]
 

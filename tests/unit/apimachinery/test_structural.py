@@ -6,9 +6,14 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.kube.apimachinery.schemaformats import FORMATS
+from podwire.emulator.kube.apimachinery.schema.formats import FORMATS
+from podwire.emulator.kube.apimachinery.schema.structural import (
+    fill_in,
+    prune,
+    unknown_fields,
+    validate,
+)
 from podwire.emulator.kube.apimachinery.status import StatusError
-from podwire.emulator.kube.apimachinery.structural import fill_in, prune, unknown_fields, validate
 
 SPEC: dict[str, Any] = {"type": "object", "properties": {"a": {"type": "string"}}}
 SCHEMA: dict[str, Any] = {"type": "object", "properties": {"spec": SPEC}}

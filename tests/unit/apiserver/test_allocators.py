@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.apiserver.allocators import ip_band, ip_pool, port_band, port_pool
-from podwire.agents.apiserver.services import ServiceAddresses
+from podwire.agents.apiserver.registry.allocators import ip_band, ip_pool, port_band, port_pool
+from podwire.agents.apiserver.registry.services import ServiceAddresses
 from podwire.emulator.base.errors import ExhaustedError
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.net.addr import format_ip, parse_ip

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from podwire.agents.apiserver.cache import Bucket, Entry, Event
-from podwire.agents.apiserver.lists import Selection
-from podwire.agents.apiserver.watching import Watcher
+from podwire.agents.apiserver.handlers.watching import Watcher
+from podwire.agents.apiserver.storage.cache import Bucket, Entry, Event
+from podwire.agents.apiserver.storage.lists import Selection
 from podwire.emulator.kube.apimachinery import fieldselector, labels
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as PODS
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds

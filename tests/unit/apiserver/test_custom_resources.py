@@ -9,9 +9,10 @@ from typing import Any
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
-from podwire.agents.apiserver import openapi, swagger
 from podwire.agents.apiserver.config import GZIP
-from podwire.agents.apiserver.crds import Definitions, resources_of
+from podwire.agents.apiserver.openapi import documents as openapi
+from podwire.agents.apiserver.openapi import swagger
+from podwire.agents.apiserver.registry.crds import Definitions, resources_of
 from podwire.emulator.kube.apimachinery.convert import from_storage
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.resources import Registry

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import make_mocked_request
 
-from podwire.agents.apiserver import health
+from podwire.agents.apiserver.handlers import health
 
 
 class Etcd:

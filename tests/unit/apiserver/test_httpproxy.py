@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from yarl import URL
 
-from podwire.agents.apiserver.httpproxy import pass_on
+from podwire.agents.apiserver.proxy.httpproxy import pass_on
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
 if TYPE_CHECKING:

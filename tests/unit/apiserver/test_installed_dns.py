@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.apiserver.inside import InsideAccess
-from podwire.agents.apiserver.installed_dns import gives_way, inherit_address
+from podwire.agents.apiserver.registry.installed_dns import gives_way, inherit_address
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import SERVICES

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver.ip_addresses import MAX_BATCH
+from podwire.agents.apiserver.registry.ip_addresses import MAX_BATCH
 from tests.support.api_servers import TOKEN, MemoryStore, api_server
 
 if TYPE_CHECKING:

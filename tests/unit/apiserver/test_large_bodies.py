@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import aiohttp
 import pytest
 
-from podwire.agents.apiserver.body import decode
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
-from podwire.agents.apiserver.negotiate import JSON, YAML
-from podwire.agents.apiserver.patching import MERGE, apply_patch
+from podwire.agents.apiserver.protocol.body import decode
+from podwire.agents.apiserver.protocol.negotiate import JSON, YAML
+from podwire.agents.apiserver.protocol.patching import MERGE, apply_patch
 from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.apimachinery.strict import MAX_VALUES

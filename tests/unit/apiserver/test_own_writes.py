@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.apiserver.cache import Cache, object_key
-from podwire.agents.apiserver.revisions import Revisions
+from podwire.agents.apiserver.storage.cache import Cache, object_key
+from podwire.agents.apiserver.storage.revisions import Revisions
 from podwire.emulator.kube.apimachinery.objects import dump_json
 from tests.support.api_servers import MemoryStore
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
-    from podwire.agents.apiserver.store import Written
+    from podwire.agents.apiserver.storage.store import Written
 
 KEY = object_key("pods", "default", "a")
 

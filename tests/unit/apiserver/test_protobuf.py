@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from podwire.agents.apiserver.definitions import protobuf_decoder
-from podwire.agents.apiserver.protobuf import MAGIC
+from podwire.agents.apiserver.protocol.protobuf import MAGIC
 
 
 def field(number: int, value: bytes) -> bytes:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.apiserver.body import decode
-from podwire.agents.apiserver.negotiate import MAX_WARNINGS_CHARS, YAML, respond
-from podwire.agents.apiserver.patching import JSON_PATCH, apply_patch
+from podwire.agents.apiserver.protocol.body import decode
+from podwire.agents.apiserver.protocol.negotiate import MAX_WARNINGS_CHARS, YAML, respond
+from podwire.agents.apiserver.protocol.patching import JSON_PATCH, apply_patch
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from podwire.agents.apiserver.cache import Entry
-from podwire.agents.apiserver.forms import Form
-from podwire.agents.apiserver.negotiate import JSON, Accepted
-from podwire.agents.apiserver.sharing import (
+from podwire.agents.apiserver.protocol.forms import Form
+from podwire.agents.apiserver.protocol.negotiate import JSON, Accepted
+from podwire.agents.apiserver.storage.cache import Entry
+from podwire.agents.apiserver.storage.worker_pool import (
     PART_BYTES,
     PART_OBJECTS,
     SMALL_BYTES,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from aiohttp import ClientSession, WSMsgType, web
 
-from podwire.agents.apiserver.streams import relay
+from podwire.agents.apiserver.proxy.streams import relay
 
 OUTPUT = b"\x02bad\n"
 

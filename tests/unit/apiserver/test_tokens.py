@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from podwire.agents.apiserver.tokens import ServiceAccountTokens
+from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339

@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from podwire.agents.apiserver.cache import Bucket, Entry
 from podwire.agents.apiserver.config import (
     WATCH_RING,
     WATCH_RING_BYTES,
@@ -14,6 +13,7 @@ from podwire.agents.apiserver.config import (
     WATCH_RING_OLDER,
     WATCH_RING_S,
 )
+from podwire.agents.apiserver.storage.cache import Bucket, Entry
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 

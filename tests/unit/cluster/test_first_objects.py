@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.apiserver.bootstrap import NAMESPACES
+from podwire.agents.apiserver.registry.bootstrap import NAMESPACES
 from podwire.agents.controllers.ingress.core import ingress_classes
 from podwire.agents.controllers.rootcacertpublisher.core import ROOT_CA, plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import DEFAULT_ACCOUNT, plan_account

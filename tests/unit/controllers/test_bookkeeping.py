@@ -18,7 +18,7 @@ from podwire.agents.controllers.garbagecollector.core import (
 from podwire.agents.controllers.job.core.plan import plan_job
 from podwire.agents.controllers.shared.core.actions import Delete, Patch, replacing
 from podwire.agents.controllers.shared.core.expectations import EXPECTATION_TIMEOUT_S, Expectations
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import CONFIGMAPS

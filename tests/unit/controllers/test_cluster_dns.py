@@ -6,7 +6,7 @@ from typing import Any
 
 from podwire.agents.controllers.clusterdns.core import plan_dns
 from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 READY = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
 

@@ -20,7 +20,7 @@ from podwire.agents.controllers.deployment.core.status import deployment_status,
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
 from podwire.agents.controllers.shared.core.replicas import plan_replicas, replicaset_status
 from podwire.agents.controllers.shared.core.template import fnv32a, safe_encode, template_hash
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 from podwire.emulator.kube.client.meta import format_time
 
 Object = dict[str, Any]

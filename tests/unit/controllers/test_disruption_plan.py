@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from podwire.agents.controllers.disruption.core import failed_status, plan_budget
-from podwire.emulator.kube.apimachinery.disruptions import (
+from podwire.emulator.kube.apimachinery.policy.disruptions import (
     budget_of,
     covers,
     lets_go_unready,

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from podwire.agents.controllers.endpoints.core import plan_endpoints
 from podwire.agents.controllers.endpointslice.core.slices import MAX_ENDPOINTS, plan_slices
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 Object = dict[str, Any]
 

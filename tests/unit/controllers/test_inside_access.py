@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.apiserver.cache import decode
 from podwire.agents.apiserver.inside import InsideAccess
+from podwire.agents.apiserver.storage.cache import decode
 from podwire.agents.controllers import ControllersConfig, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
 from podwire.emulator.base.clock import real_clock
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.agents.apiserver.cache import Cache
+    from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.client.rest import RestClient
 
 # Nobody listens there.

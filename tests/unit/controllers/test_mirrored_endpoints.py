@@ -10,7 +10,7 @@ import pytest
 
 from podwire.agents.controllers.endpointslicemirroring.core import plan_mirror
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 Object = dict[str, Any]
 SERVICE: Object = {"metadata": {"name": "db", "namespace": "a"}, "spec": {"ports": [{"port": 80}]}}

@@ -9,7 +9,7 @@ import pytest
 
 from podwire.agents.controllers.persistentvolume.core import default_class, plan_claim, plan_volume
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch, Plan
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 Object = dict[str, Any]
 NODE: Object = {

@@ -6,7 +6,7 @@ from typing import Any
 
 from podwire.agents.controllers.resourcequota.core import plan_status
 from podwire.agents.controllers.shared.core.actions import Patch
-from podwire.emulator.kube.apimachinery.quota import counted_kinds
+from podwire.emulator.kube.apimachinery.policy.quota import counted_kinds
 
 NOW = 1_700_000_000.0
 

@@ -15,7 +15,7 @@ from podwire.agents.controllers.endpointslice.core import slices
 from podwire.agents.controllers.endpointslice.core.hints import Capacity, capacity_of, zone_shares
 from podwire.agents.controllers.endpointslice.core.slices import AutoHints, plan_slices
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
-from podwire.emulator.kube.apimachinery import mergepatch
+from podwire.emulator.kube.apimachinery.patch import mergepatch
 
 Object = dict[str, Any]
 MODE = "service.kubernetes.io/topology-mode"

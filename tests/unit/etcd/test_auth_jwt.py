@@ -17,7 +17,7 @@ from podwire.etcd.client import EtcdClient
 from podwire.etcd.core import errors
 from podwire.etcd.core.auth import AuthInfo
 from podwire.etcd.core.errors import EtcdError
-from podwire.etcd.server.auth_jwt import JwtTokens
+from podwire.etcd.server.crypto.jwt import JwtTokens
 from tests.support.etcd_auth_calls import ALICE, ROOT, caller, populate
 from tests.support.etcd_servers import memory_etcd
 

@@ -16,8 +16,8 @@ from podwire.etcd.client import EtcdAccess, EtcdClient, EtcdError
 from podwire.etcd.core import errors
 from podwire.etcd.core.auth_check import NO_AUTH_CALLS, CallCheck
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from podwire.etcd.server import auth_hash
-from podwire.etcd.server.auth_hash import PasswordHasher
+from podwire.etcd.server.crypto import passwords as auth_hash
+from podwire.etcd.server.crypto.passwords import PasswordHasher
 from podwire.etcd.server.gateway import METHODS
 from podwire.etcd.server.services import Services
 from podwire.etcd.server.streams import STREAMS

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.errors import UsageError
-from podwire.etcd.core import backup, bbolt
+from podwire.etcd.core import backup
+from podwire.etcd.core.encoding import bbolt
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.errors import CorruptionError
 from podwire.etcd.core.mvcc import KeyValue, kv_message

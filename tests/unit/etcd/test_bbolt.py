@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.etcd.core import bbolt
-from podwire.etcd.core.bbolt import PAGE_BYTES, Bucket, Database
+from podwire.etcd.core.encoding import bbolt
+from podwire.etcd.core.encoding.bbolt import PAGE_BYTES, Bucket, Database
 from podwire.etcd.core.errors import CorruptionError
 from tests.support.run_out import run_out
 

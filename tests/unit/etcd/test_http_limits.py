@@ -9,7 +9,7 @@ import json
 
 import pytest
 
-from podwire.etcd.core import gojson
+from podwire.etcd.core.encoding import gojson
 from tests.support.etcd_servers import memory_etcd
 
 TIMEOUT_S = 10.0

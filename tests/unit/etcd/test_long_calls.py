@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.etcd.client import EtcdClient
-from podwire.etcd.core import backup, bbolt
+from podwire.etcd.core import backup
+from podwire.etcd.core.encoding import bbolt
 from podwire.etcd.core.engine import Engine
 from podwire.etcd.core.mvcc import COMPACT_SLICE_ROWS
 from podwire.etcd.core.pb import rpc_pb2 as pb

@@ -15,7 +15,7 @@ from cryptography.x509.oid import NameOID
 
 from podwire.emulator.base.errors import UsageError
 from podwire.etcd.client import EtcdClient, EtcdError
-from podwire.etcd.server.selfcert import RENEW_BEFORE, self_signed
+from podwire.etcd.server.crypto.selfcert import RENEW_BEFORE, self_signed
 from tests.support.etcd_servers import memory_etcd
 
 if TYPE_CHECKING:

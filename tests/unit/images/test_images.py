@@ -88,7 +88,8 @@ def test_an_unknown_image_answers_as_containerd_does() -> None:
         '"docker.io/nosuch/image:1": pull access denied, repository does not exist or may require '
         "authorization: server message: insufficient_scope: authorization failed"
     )
-    assert f"({', '.join(name.replace('_', '-') for name in IMAGES)})" in advice
+    names = (name.rpartition(".")[2].replace("_", "-") for name in IMAGES)
+    assert f"({', '.join(names)})" in advice
     assert "'podwire images'" in advice
     assert "entry point podwire.images" in advice
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.admission.core.policies import Variables
-from podwire.emulator.kube.apimachinery import applyconfigurations, jsonpatches
 from podwire.emulator.kube.apimachinery.cel.structs import PATCH, PatchKeys, Struct, to_json
 from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
 from podwire.emulator.kube.apimachinery.cel.values import CelError, TooMuchWorkError
@@ -17,6 +16,7 @@ from podwire.emulator.kube.apimachinery.kinds.admissionregistration.expressions 
     variables_of,
 )
 from podwire.emulator.kube.apimachinery.objects import Obj, dig
+from podwire.emulator.kube.apimachinery.patch import applyconfigurations, jsonpatches
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.typed import Types

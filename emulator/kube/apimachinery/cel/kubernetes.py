@@ -22,7 +22,7 @@ from podwire.emulator.kube.apimachinery.cel.values import (
     equal,
     is_int64,
 )
-from podwire.emulator.kube.apimachinery.schemaformats import FORMATS
+from podwire.emulator.kube.apimachinery.schema.formats import FORMATS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

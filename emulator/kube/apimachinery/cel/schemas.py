@@ -23,7 +23,7 @@ from podwire.emulator.kube.apimachinery.cel.values import (
 )
 from podwire.emulator.kube.apimachinery.fielderrors import ErrorKind, FieldError
 from podwire.emulator.kube.apimachinery.objects import items
-from podwire.emulator.kube.apimachinery.schemarules import RULES, children, has_rules
+from podwire.emulator.kube.apimachinery.schema.rules import RULES, children, has_rules
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -29,7 +29,7 @@ from podwire.emulator.kube.apimachinery.cel.values import (
     type_name,
 )
 from podwire.emulator.kube.apimachinery.regexp import Effort, search
-from podwire.emulator.kube.apimachinery.structural import MAX_PATTERN_STEPS
+from podwire.emulator.kube.apimachinery.schema.structural import MAX_PATTERN_STEPS
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -216,7 +216,7 @@ async def _source(shell: Interpreter, words: list[str]) -> int:
 
 
 async def _trap(shell: Interpreter, words: list[str]) -> int:
-    from podwire.emulator.userland.shell.commands.system.kill import signal_name
+    from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 
     traps = shell.state.traps
     rest = [word for word in words[1:] if word not in ("--", "-p")]

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.gotext import string_list
 from podwire.emulator.kube.apimachinery.objects import dump_json, items
-from podwire.emulator.kube.apimachinery.schemarules import has_rules
-from podwire.emulator.kube.apimachinery.structural import unknown_fields, validate
+from podwire.emulator.kube.apimachinery.schema.rules import has_rules
+from podwire.emulator.kube.apimachinery.schema.structural import unknown_fields, validate
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError

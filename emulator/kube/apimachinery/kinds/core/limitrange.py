@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.columns import NAME_AND_CREATION
-from podwire.emulator.kube.apimachinery.kinds.core.limitvalidation import validate_limits
-from podwire.emulator.kube.apimachinery.limitranger import complete
+from podwire.emulator.kube.apimachinery.kinds.core.validation.limits import validate_limits
 from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.policy.limitranger import complete
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.columns import (
     wide,
 )
 from podwire.emulator.kube.apimachinery.kinds.core.accessmodes import access_modes
-from podwire.emulator.kube.apimachinery.kinds.core.volumevalidation import (
+from podwire.emulator.kube.apimachinery.kinds.core.validation.volumes import (
     validate_volume,
     validate_volume_update,
 )

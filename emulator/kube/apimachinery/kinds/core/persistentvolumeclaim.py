@@ -15,7 +15,7 @@ from podwire.emulator.kube.apimachinery.columns import (
     wide,
 )
 from podwire.emulator.kube.apimachinery.kinds.core.accessmodes import access_modes
-from podwire.emulator.kube.apimachinery.kinds.core.claimvalidation import validate_claim_spec
+from podwire.emulator.kube.apimachinery.kinds.core.validation.claims import validate_claim_spec
 from podwire.emulator.kube.apimachinery.objects import add_finalizer, dig, name_of, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.kube.apimachinery.kinds.core.quotavalidation import (
+from podwire.emulator.kube.apimachinery.kinds.core.validation.quotas import (
     validate_quota,
     validate_quota_update,
 )

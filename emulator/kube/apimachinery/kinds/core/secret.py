@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
-from podwire.emulator.kube.apimachinery.kinds.core.configdata import (
+from podwire.emulator.kube.apimachinery.kinds.core.validation.configdata import (
     validate_data,
     validate_data_update,
 )

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.columns import (
 from podwire.emulator.kube.apimachinery.kinds.addresses import disambiguate
 from podwire.emulator.kube.apimachinery.kinds.core.servicefamilies import complete_families
 from podwire.emulator.kube.apimachinery.kinds.core.serviceupdate import carry_over
-from podwire.emulator.kube.apimachinery.kinds.core.servicevalidation import (
+from podwire.emulator.kube.apimachinery.kinds.core.validation.services import (
     is_externally_accessible,
     validate_service,
     validate_update,

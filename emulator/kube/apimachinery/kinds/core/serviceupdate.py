@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.kube.apimachinery.kinds.core.servicevalidation import (
+from podwire.emulator.kube.apimachinery.kinds.core.validation.services import (
     has_health_check,
     is_externally_accessible,
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
-from podwire.emulator.kube.apimachinery.kinds.core.claimvalidation import validate_claim_spec
+from podwire.emulator.kube.apimachinery.kinds.core.validation.claims import validate_claim_spec
 from podwire.emulator.kube.apimachinery.kinds.podspec.environment import (
     VOLUME_FIELDS,
     validate_field_reference,

@@ -14,7 +14,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.kinds import find, of
 from podwire.emulator.userland.shell.commands.kubectl.podnames import pods_with
 from podwire.emulator.userland.shell.commands.kubectl.streams import NoStreamError, attach
 from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send
-from podwire.emulator.userland.shell.commands.kubectl.verbs.logs import print_log
+from podwire.emulator.userland.shell.commands.kubectl.verbs.debugging.logs import print_log
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
 
 if TYPE_CHECKING:

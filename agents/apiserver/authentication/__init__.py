@@ -1,0 +1,1 @@
+"""Authentication: bearer tokens, service account tokens and client certificates."""

@@ -1,0 +1,60 @@
+"""Many writes of a kubelet in one request; ``kube/client/batches.py`` sends them.
+
+The body is a list of [method, path, content type, body] in msgpack, the answer one of [status,
+headers, body].  Each is authorized, admitted and stored as if it had come alone.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+import msgpack
+from aiohttp import web
+
+from podwire.agents.apiserver.protocol import body as bodies
+from podwire.agents.apiserver.protocol.negotiate import JSON, respond
+from podwire.agents.apiserver.protocol.request import inner_request
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.client.batches import BATCH_TYPE, BATCHED, MAX_REQUESTS
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+
+async def serve_batch(
+    request: web.BaseRequest, handle: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+) -> web.StreamResponse:
+    """StatusError if it is no batch; then none of its requests is done."""
+    if request.method != "POST":
+        raise errors.method_not_allowed()
+    if (media := bodies.media_type(request)) != BATCH_TYPE:
+        raise errors.unsupported_media_type(media, (BATCH_TYPE,))
+    requests = []
+    for method, path, media, data in _read(await bodies.read(request)):
+        headers = request.headers.copy()
+        headers.update({"Content-Type": media, "Accept": JSON})
+        requests.append(inner_request(method, path, None, data, headers))
+        # As the handler sees it, which is not as it was written.
+        if not BATCHED.fullmatch(f"{method} {requests[-1].path}"):
+            raise errors.bad_request(f"{method} {path} is not allowed in a batch")
+    answers = []
+    for response in await asyncio.gather(*map(handle, requests)):
+        assert isinstance(response, web.Response), "requests in a batch cannot be streamed"
+        retry = response.headers.get("Retry-After")
+        answers.append((response.status, {"Retry-After": retry} if retry else {}, response.body))
+    return respond(msgpack.packb(answers), media=BATCH_TYPE)
+
+
+def _read(data: bytes) -> tuple[tuple[str, str, str, bytes], ...]:
+    try:
+        found = msgpack.unpackb(data, use_list=False, max_array_len=MAX_REQUESTS, max_map_len=0)
+        if isinstance(found, tuple) and all(
+            tuple(map(type, each)) == (str, str, str, bytes) for each in found
+        ):
+            return found
+    except (ValueError, TypeError):
+        pass
+    raise errors.bad_request(
+        f"a batch must be a list of at most {MAX_REQUESTS} [method, path, content type, body] items"
+    )

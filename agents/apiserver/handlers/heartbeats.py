@@ -1,0 +1,111 @@
+"""The connections on which kubelets renew their Leases; ``kube/client/heartbeats.py`` makes them.
+
+Each line is served as a PATCH of the Lease by the connection's user.  One that changes only the
+time is stored at once, if nobody would be asked about it and nobody manages the Lease's fields.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import re
+from datetime import datetime
+from typing import TYPE_CHECKING, Any, Final, NoReturn
+
+import orjson
+
+from podwire.agents.apiserver.protocol.request import inner_request
+from podwire.emulator.kube.apimachinery.kinds.coordination.lease import KIND as LEASE
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
+from podwire.emulator.kube.client.heartbeats import DONE, LEASES_OF_NODES, UPGRADED
+from podwire.emulator.net.aio.taken_over import taken_over
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from aiohttp import web
+
+    from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+    Handle = Callable[[web.BaseRequest, UserInfo], Awaitable[web.StreamResponse]]
+
+NAMESPACE: Final = "kube-node-lease"
+# A connection without a line for so long is closed; the kubelet makes another.
+MAX_SILENCE_S: Final = 300.0
+MICRO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
+
+
+def renewed(lease: Obj, patch: Any) -> Obj | None:
+    """The patched Lease, if the patch changes its time and nothing else."""
+    match patch:
+        case {"spec": {"renewTime": str(time), **same}, **more} if not more:
+            spec = lease.get("spec") or {}
+        case _:
+            return None
+    if not (MICRO_TIME.fullmatch(time) and same.items() <= spec.items()):
+        return None
+    try:
+        datetime.fromisoformat(time)
+    except ValueError:
+        return None
+    return {**lease, "metadata": {**lease["metadata"]}, "spec": {**spec, "renewTime": time}}
+
+
+class Heartbeats:
+    """Serves them; a line may have 64 KiB."""
+
+    def __init__(
+        self,
+        objects: Objects,
+        user_of: Callable[[web.BaseRequest], UserInfo],
+        handle: Handle,
+        *,
+        is_judged: bool,
+    ) -> None:
+        """``handle`` answers any request; ``is_judged``: not every user may do everything."""
+        self._objects, self._user_of, self._handle = objects, user_of, handle
+        self._is_judged = is_judged
+        self._connections: set[asyncio.StreamWriter] = set()
+
+    def close(self) -> None:
+        """End all connections."""
+        for writer in self._connections:
+            writer.close()
+
+    async def serve(self, request: web.BaseRequest) -> NoReturn:
+        """Upgrade, and serve until a patch fails or none comes; StatusError for a wrong request."""
+        name = request.path.removeprefix(LEASES_OF_NODES)
+        if request.method != "GET" or not name or "/" in name:
+            raise bad_request(f"heartbeats require a GET request to {LEASES_OF_NODES}NODE")
+        async with taken_over(request, UPGRADED) as (reader, writer):
+            self._connections.add(writer)
+            # The kubelet tries the usual way then, which tells it what is wrong.
+            with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError, StatusError):
+                try:
+                    while await self._renew(request, name, await _line(reader)):
+                        writer.write(DONE)
+                        await writer.drain()
+                finally:
+                    self._connections.remove(writer)
+        raise AssertionError("unreachable: the request ends with its connection")
+
+    async def _renew(self, request: web.BaseRequest, name: str, patch: bytes) -> bool:
+        user = self._user_of(request)  # his token may have expired
+        if not self._is_judged:
+            with contextlib.suppress(orjson.JSONDecodeError):
+                change = functools.partial(renewed, patch=orjson.loads(patch))
+                if await self._objects.replace_valid(LEASE, NAMESPACE, name, change):
+                    return True
+        headers = request.headers.copy()
+        del headers["Upgrade"]
+        headers["Content-Type"] = "application/merge-patch+json"
+        usual = inner_request("PATCH", request.raw_path.partition("?")[0], None, patch, headers)
+        return (await self._handle(usual, user)).status == 200
+
+
+async def _line(reader: asyncio.StreamReader) -> bytes:
+    async with asyncio.timeout(MAX_SILENCE_S):
+        return await reader.readuntil()

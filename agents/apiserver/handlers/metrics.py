@@ -1,0 +1,143 @@
+"""Answers metrics.k8s.io, as metrics-server does, by asking the kubelets when somebody asks.
+
+A node whose kubelet does not answer is missing in the list.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
+
+import aiohttp
+
+from podwire.agents.apiserver.protocol.negotiate import respond
+from podwire.agents.apiserver.storage.lists import Selection
+from podwire.agents.apiserver.storage.worker_pool import select
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of
+from podwire.emulator.kube.apimachinery.table import TableOptions, table
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from aiohttp import web
+
+    from podwire.agents.apiserver.handlers.rest import Rest
+    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+
+# An answer of a kubelet is used again for so long: its numbers are means of more than that.
+FRESH_S: Final = 2.0
+# Kubelets asked at once, and the time that each has (metrics-server's --kubelet-request-timeout).
+MAX_REQUESTS: Final = 32
+TIMEOUT_S: Final = 10.0
+
+
+class Metrics:
+    """The use of nodes and pods."""
+
+    def __init__(self, rest: Rest, nodes: NodeProxy) -> None:
+        self._rest = rest
+        self._nodes = nodes
+        self._known: dict[str, tuple[float, Obj]] = {}
+        self._requests = asyncio.Semaphore(MAX_REQUESTS)
+
+    async def serve(self, call: Call) -> web.StreamResponse:
+        """GET of one object or of a list."""
+        if call.request.method not in ("GET", "HEAD") or call.query.get("watch") in ("true", "1"):
+            raise errors.method_not_allowed()
+        form = self._rest.form(call)
+        is_pods = call.resource.namespaced
+        source = POD if is_pods else NODE
+        objects = self._rest.objects
+        if call.name:
+            await objects.current(source, call.namespace, call.name)
+        else:
+            await objects.cache.fresh()
+        entries = objects.bucket(source).snapshot()
+        found = await select(entries, Selection.of(call._replace(resource=source)).matches)
+        chosen = [entry.obj for entry in found]
+        out = await (self._of_pods(chosen) if is_pods else self._of_nodes(chosen))
+        if call.name:
+            if not out:
+                raise errors.not_found(call.resource.plural, call.resource.group, call.name)
+            return respond(form.one(out[0]))
+        if form.accepted.kind == "Table":
+            options = TableOptions(version=form.accepted.version)
+            return respond(table(call.resource.printer, out, objects.now(), {}, options))
+        kind = f"{call.resource.kind}List"
+        api_version = call.resource.group_version
+        return respond({"kind": kind, "apiVersion": api_version, "metadata": {}, "items": out})
+
+    async def _of_nodes(self, nodes: list[Obj]) -> list[Obj]:
+        summaries = await self._summaries(map(name_of, nodes))
+        out = []
+        for node in nodes:
+            stats = dig(summaries.get(name_of(node)), "node") or {}
+            if "cpu" in stats:
+                out.append(_metrics(node, "NodeMetrics", stats, {"usage": _usage(stats)}))
+        return out
+
+    async def _of_pods(self, pods: list[Obj]) -> list[Obj]:
+        running = [pod for pod in pods if dig(pod, "status", "phase") == "Running"]
+        summaries = await self._summaries(str(dig(pod, "spec", "nodeName")) for pod in running)
+        known = {
+            stats["podRef"]["uid"]: items(stats, "containers")
+            for summary in summaries.values()
+            for stats in items(summary, "pods")
+        }
+        out = []
+        for pod in running:
+            containers = known.get(pod["metadata"]["uid"])
+            if containers:
+                used = [{"name": each["name"], "usage": _usage(each)} for each in containers]
+                out.append(_metrics(pod, "PodMetrics", containers[0], {"containers": used}))
+        return out
+
+    async def _summaries(self, names: Iterable[str]) -> dict[str, Obj]:
+        """The answers of kubelets, by node."""
+        wanted = sorted(set(names))
+        now = asyncio.get_running_loop().time()
+        self._known = {k: v for k, v in self._known.items() if now - v[0] < FRESH_S}
+        asked = [name for name in wanted if name not in self._known]
+        for name, summary in zip(asked, await asyncio.gather(*map(self._ask, asked)), strict=True):
+            if summary is not None:
+                self._known[name] = (now, summary)
+        return {name: self._known[name][1] for name in wanted if name in self._known}
+
+    async def _ask(self, node: str) -> Obj | None:
+        try:
+            url = f"{self._nodes.kubelet_of(node)}/stats/summary"
+            async with (
+                self._requests,
+                asyncio.timeout(TIMEOUT_S),
+                self._nodes.session.get(url) as answer,
+            ):
+                found: Obj = await answer.json()
+                return found if answer.status == 200 else None
+        except (errors.StatusError, aiohttp.ClientError, TimeoutError, OSError, ValueError):
+            return None
+
+
+def _metrics(source: Obj, kind: str, stats: Obj, more: Obj) -> Obj:
+    meta = source["metadata"]
+    kept = ("name", "namespace", "labels")
+    metadata: Obj = {key: meta[key] for key in kept if key in meta}
+    metadata["creationTimestamp"] = stats["cpu"]["time"]
+    return {
+        "kind": kind,
+        "apiVersion": "metrics.k8s.io/v1beta1",
+        "metadata": metadata,
+        "timestamp": stats["cpu"]["time"],
+        "window": f"{stats['cpu']['windowSeconds']}s",
+        **more,
+    }
+
+
+def _usage(stats: Obj) -> dict[str, Any]:
+    return {
+        "cpu": f"{stats['cpu']['usageNanoCores']}n",
+        "memory": f"{stats['memory']['workingSetBytes'] // 1024}Ki",
+    }

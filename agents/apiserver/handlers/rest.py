@@ -1,0 +1,394 @@
+"""The verbs on stored resources as HTTP: get, list, watch, create, update, patch, delete."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.apiserver.definitions import with_types
+from podwire.agents.apiserver.handlers import watching
+from podwire.agents.apiserver.handlers.event_batches import create_events
+from podwire.agents.apiserver.protocol import body as bodies
+from podwire.agents.apiserver.protocol.forms import LIST_KINDS, OBJECT_KINDS, Form
+from podwire.agents.apiserver.protocol.negotiate import YAML, accepted, respond
+from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, apply_patch
+from podwire.agents.apiserver.registry.conversion import seen
+from podwire.agents.apiserver.storage.lists import ListPages, Selection
+from podwire.agents.apiserver.storage.worker_pool import select
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.fielderrors import Text, invalid, required
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, delete_options
+from podwire.emulator.kube.apimachinery.objects import Obj, apart, dig, dump_json, name_of
+from podwire.emulator.kube.apimachinery.patch import serverside
+from podwire.emulator.kube.apimachinery.times import rfc3339
+from podwire.emulator.kube.client.rest import EVENT_BATCH
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from aiohttp import web
+
+    from podwire.agents.apiserver.admission.core.request import Asked
+    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+
+class Rest:
+    """Parses requests, calls ``Objects`` and writes responses."""
+
+    def __init__(self, objects: Objects) -> None:
+        self.objects = objects
+        self._cache = objects.cache
+        self._pages = ListPages(objects.rng)
+        self._threads = objects.threads
+
+    async def get(self, call: Call) -> web.StreamResponse:
+        """GET of one object."""
+        form = self.form(call)
+        revision = watching.parse_revision(call.query)
+        if revision:
+            await self._cache.reach(revision)
+        obj = await self.objects.current(call.resource, call.namespace, call.name)
+        out = await seen(call.resource, obj)
+        if call.query.get("export") in ("true", "1"):
+            out = export(out)
+        return respond(form.one(out), media=form.content_type, request=call.request)
+
+    async def ask(
+        self, call: Call, operation: str, obj: Obj, old: Obj | None = None
+    ) -> Asked | None:
+        """Ask webhooks and policies about a request to a subresource with a kind of its own.
+
+        They may change ``obj``.
+        """
+        control = self.objects.admission
+        return None if control is None else await control.ask(call, operation, obj, old)
+
+    def form(self, call: Call) -> Form:
+        """The representation of a single object in the response."""
+        wanted = accepted(call.accept, kinds=OBJECT_KINDS)
+        return Form(call.resource, wanted, call.query, self.objects.now)
+
+    async def collection(self, call: Call) -> web.StreamResponse:
+        """GET of a collection."""
+        wanted = accepted(call.accept, kinds=LIST_KINDS)
+        form = Form(call.resource, wanted, call.query, self.objects.now)
+        selection = Selection.of(call)
+        revision = watching.parse_revision(call.query)
+        match = call.query.get("resourceVersionMatch") or ""
+        if match and revision is None:
+            raise errors.StatusError(
+                422,
+                "Invalid",
+                'ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: '
+                "resourceVersionMatch is forbidden unless resourceVersion is provided",
+            )
+        if revision:
+            await self._cache.reach(revision)
+        await self._cache.fresh()
+        entries, metadata = await self._pages.page(
+            call.query, self.objects.bucket(call.resource), self._cache.revision, selection
+        )
+        await form.prepare(entries)
+        body = await form.many(entries, metadata)
+        media, request = form.content_type, call.request
+        return await self._threads.do(
+            len(body), lambda: respond(body, media=media, request=request)
+        )
+
+    async def watch(self, call: Call) -> web.StreamResponse:
+        """A watch of a collection or of one object."""
+        wanted = accepted(call.accept, kinds=OBJECT_KINDS | LIST_KINDS, stream=True)
+        form = Form(call.resource, wanted, call.query, self.objects.now)
+        asked = watching.WatchRequest(call.query, self.objects.rng)
+        selection = Selection.of(call)
+        return await watching.serve(
+            call.request, self._cache, call.resource.directory, asked, form, selection
+        )
+
+    async def read_object(self, call: Call) -> tuple[Obj, list[str]]:
+        """The request's body as an object of the resource's kind, and warnings."""
+        resource = call.resource
+        media = bodies.media_type(call.request)
+        if media not in bodies.ACCEPTED:
+            raise errors.unsupported_media_type(media, bodies.ACCEPTED)
+        mode = bodies.validation_mode(call.query)
+        data = await bodies.read(call.request)
+
+        def decode() -> tuple[Obj, list[str]]:
+            return bodies.check_object(
+                bodies.decode(data, media, resource.schema, resource.kind),
+                kind=resource.kind,
+                group_version=resource.group_version,
+                schema=resource.schema,
+                mode=mode,
+                unknown=self._unknown(resource),
+            )
+
+        return await self._threads.do(len(data), decode)
+
+    def _unknown(self, resource: ResourceType) -> Callable[[Obj], tuple[str, ...]]:
+        def paths(obj: Obj) -> tuple[str, ...]:
+            unknown = self.objects.verdict(resource, obj).unknown
+            return tuple(map(dotted, unknown or resource.strategy.unknown_fields(obj)))
+
+        return paths
+
+    def _advice(self, call: Call, obj: Obj, *, is_new: bool = False) -> tuple[str, ...]:
+        """Warnings about a written object, of its kind and of the group's admission."""
+        if call.request.transport is None:
+            return ()  # a controller has asked, within this process, or the client has gone
+        strategy, found = call.resource.strategy, self.objects.verdict(call.resource, obj).warnings
+        # Pods and their like are changed by programs, whom no warning helps.
+        is_declared = strategy.has_generation and call.resource.schema != POD.schema
+        if not is_new and (call.subresource or not is_declared):
+            return found
+        return (*strategy.advise(obj), *found)
+
+    async def create(self, call: Call) -> web.StreamResponse:
+        """POST to a collection."""
+        if bodies.media_type(call.request) == EVENT_BATCH:
+            return await create_events(self.objects, call)
+        form = self.form(call)
+        obj, warnings = await self.read_object(call)
+        asked = call.asked("CreateOptions")
+        out = await self.objects.create(
+            call.resource,
+            obj,
+            call.namespace,
+            dry_run=bodies.dry_run(call.query),
+            manager=call.field_manager,
+            size=call.body_bytes,
+            asked=asked,
+        )
+        warnings += [*asked.warnings, *self._advice(call, out, is_new=True)]
+        return await self._answer(call, form, out, warnings, status=201)
+
+    async def _answer(
+        self, call: Call, form: Form, out: Obj, warnings: Iterable[str], status: int = 200
+    ) -> web.StreamResponse:
+        """The answer to a write: the object as it is now."""
+        media = form.content_type
+        entry = self.objects.written(call.resource, out)
+        stored = None if entry is None else form.stored(entry)
+        return await self._threads.do(
+            call.body_bytes,
+            lambda: respond(stored or form.one(out), status=status, media=media, warnings=warnings),
+        )
+
+    async def update(self, call: Call) -> web.StreamResponse:
+        """PUT of an object or of its status."""
+        form = self.form(call)
+        obj, warnings = await self.read_object(call)
+        if name_of(obj) != call.name:
+            raise errors.other_name(name_of(obj), call.name)
+        dry, asked = bodies.dry_run(call.query), call.asked("UpdateOptions")
+        await self._cache.fresh()
+        if self.objects.peek(call.resource, call.namespace, call.name) is None:
+            if call.resource.strategy.allow_create_on_update and not call.subresource:
+                made = await self.objects.create(
+                    call.resource, obj, call.namespace, dry_run=dry, size=call.body_bytes,
+                    asked=asked,
+                )  # fmt: skip
+                warnings += asked.warnings
+                return await self._answer(call, form, made, warnings, status=201)
+            raise errors.not_found(call.resource.plural, call.resource.group, call.name)
+
+        def change(_: Obj) -> Obj:
+            return obj
+
+        pinned = bool(dig(obj, "metadata", "resourceVersion"))
+        if not pinned and not call.resource.strategy.allow_unconditional_update:
+            text = "must be specified for an update"
+            missing = invalid("metadata.resourceVersion", Text("0x0"), text)
+            raise errors.invalid(call.resource.plural, call.resource.group, call.name, [missing])
+        out = await self.objects.modify(
+            call.resource, call.namespace, call.name, change,
+            subresource=call.subresource, dry_run=dry, retry=not pinned, call=call,
+            size=call.body_bytes, asked=asked,
+        )  # fmt: skip
+        warnings += [*asked.warnings, *self._advice(call, out)]
+        return await self._answer(call, form, out, warnings)
+
+    async def patch(self, call: Call) -> web.StreamResponse:
+        """PATCH of an object or of its status."""
+        form = self.form(call)
+        media = bodies.media_type(call.request)
+        if media not in PATCH_TYPES:
+            raise errors.unsupported_media_type(media, PATCH_TYPES)
+        if media == APPLY:
+            return await self._apply(call, form)
+        mode = bodies.validation_mode(call.query)
+        data = await bodies.read(call.request)
+        warnings: list[str] = []
+        resource = call.resource
+
+        def change(old: Obj) -> Obj:
+            new = apply_patch(media, data, old, resource)
+            # What the patch leaves as it is was checked when it was written.
+            same = {k: v for k, v in new.items() if resource.schema and v is old.get(k)}
+            # Programs name the uid that they mean.
+            if resource.schema and dump_json(new["metadata"]) == dump_json(old["metadata"]):
+                same["metadata"] = old["metadata"]
+            patched = {k: apart(v, old.get(k)) for k, v in new.items() if k not in same}
+            warnings[:] = bodies.check_fields(
+                patched,
+                kind=resource.kind,
+                group_version=resource.group_version,
+                schema=resource.schema,
+                mode=mode,
+                unknown=self._unknown(resource),
+            )
+            return same | patched
+
+        asked = call.asked("PatchOptions")
+        out = await self.objects.modify(
+            resource, call.namespace, call.name, change,
+            subresource=call.subresource, dry_run=bodies.dry_run(call.query), call=call,
+            size=len(data), pure=True, asked=asked,
+        )  # fmt: skip
+        warnings += [*asked.warnings, *self._advice(call, out)]
+        return await self._answer(call, form, out, warnings)
+
+    async def _apply(self, call: Call, form: Form) -> web.StreamResponse:
+        """Server-side apply: PATCH with a manifest, which may create the object."""
+        resource, manager = call.resource, call.field_manager
+        if not manager:
+            missing = required("fieldManager", "is required for apply patch")
+            raise errors.invalid("PatchOptions", "meta.k8s.io", "", [missing])
+        data = await bodies.read(call.request)
+        mode = bodies.validation_mode(call.query)
+
+        def decode() -> tuple[Obj, list[str]]:
+            manifest, warnings = bodies.check_object(
+                bodies.decode(data, YAML, resource.schema, resource.kind),
+                kind=resource.kind,
+                group_version=resource.group_version,
+                schema=resource.schema,
+                mode=mode,
+                unknown=self._unknown(resource),
+            )
+            return serverside.clean_manifest(manifest), warnings
+
+        manifest, warnings = await self._threads.do(len(data), decode)
+        if name_of(manifest) not in ("", call.name):
+            raise errors.other_name(name_of(manifest), call.name)
+        manifest.setdefault("metadata", {})["name"] = call.name
+        who = serverside.Manager(manager, "Apply", resource.group_version, call.subresource)
+        force = call.query.get("force") in ("true", "1")
+        now, (typed, types) = rfc3339(self.objects.now()), with_types(resource)
+        dry, asked = bodies.dry_run(call.query), call.asked("PatchOptions")
+        await self._cache.fresh()
+        if self.objects.peek(resource, call.namespace, call.name) is None and not call.subresource:
+            new = await self._threads.do(
+                len(data),
+                lambda: serverside.apply(typed, None, manifest, who, now, types, force=force),
+            )
+            try:
+                made = await self.objects.create(
+                    resource, new, call.namespace, dry_run=dry, size=len(data), asked=asked
+                )
+            except errors.StatusError as error:
+                if error.reason != "AlreadyExists":  # else another client has just made it
+                    raise
+            else:
+                warnings += [*asked.warnings, *self._advice(call, made, is_new=True)]
+                return await self._answer(call, form, made, warnings, status=201)
+
+        def change(old: Obj) -> Obj:
+            return serverside.apply(typed, old, manifest, who, now, types, force=force)
+
+        out = await self.objects.modify(
+            resource, call.namespace, call.name, change,
+            subresource=call.subresource, dry_run=dry, size=len(data), asked=asked,
+        )  # fmt: skip
+        warnings += [*asked.warnings, *self._advice(call, out)]
+        return await self._answer(call, form, out, warnings)
+
+    async def read_delete_options(self, call: Call) -> DeleteOptions:
+        """DeleteOptions from the body and the query."""
+        data = await bodies.read(call.request)
+        decoded: Any = None
+        if data.strip():
+            media = bodies.media_type(call.request)
+            decoded = bodies.decode(data, media, "meta.v1.DeleteOptions", "DeleteOptions")
+        query = call.query
+        given: Obj = dict(decoded) if isinstance(decoded, dict) else {}
+        if query.get("gracePeriodSeconds"):
+            try:
+                given["gracePeriodSeconds"] = int(query["gracePeriodSeconds"])
+            except ValueError:
+                raise errors.bad_request("gracePeriodSeconds must be an integer") from None
+        if query.get("propagationPolicy"):
+            given["propagationPolicy"] = query["propagationPolicy"]
+        options = delete_options(given)
+        return options._replace(dry_run=options.dry_run or bodies.dry_run(query))
+
+    async def delete(self, call: Call) -> web.StreamResponse:
+        """DELETE of one object."""
+        form = self.form(call)
+        options = await self.read_delete_options(call)
+        asked = call.asked("DeleteOptions")
+        obj, removed = await self.objects.delete(
+            call.resource, call.namespace, call.name, options, asked
+        )
+        if removed and not call.resource.strategy.return_deleted_object:
+            return respond(self._deleted_status(call.resource, obj), warnings=asked.warnings)
+        return respond(
+            form.one(await seen(call.resource, obj)),
+            media=form.content_type,
+            warnings=asked.warnings,
+        )
+
+    @staticmethod
+    def _deleted_status(resource: ResourceType, obj: Obj) -> Obj:
+        details: Obj = {"name": name_of(obj)}
+        if resource.group:
+            details["group"] = resource.group
+        details["kind"] = resource.plural
+        details["uid"] = obj["metadata"].get("uid", "")
+        return errors.status_object("Success", details=details)
+
+    async def delete_collection(self, call: Call) -> web.StreamResponse:
+        """DELETE of a collection: each object that is selected."""
+        options = await self.read_delete_options(call)
+        selection = Selection.of(call)
+        await self._cache.fresh()
+        bucket = self.objects.bucket(call.resource)
+        gone = await select(bucket.snapshot(), selection.matches)
+        form = Form(
+            call.resource, accepted(call.accept, kinds=LIST_KINDS), call.query, self.objects.now
+        )
+        await form.prepare(gone)
+        for entry in gone:
+            obj = entry.obj
+            try:
+                await self.objects.delete(
+                    call.resource, str(dig(obj, "metadata", "namespace") or ""), name_of(obj),
+                    options, call.asked("DeleteOptions"),
+                )  # fmt: skip
+            except errors.StatusError as error:
+                if error.code != 404:
+                    raise
+        metadata = {"resourceVersion": str(self._cache.revision)}
+        return respond(await form.many(gone, metadata), media=form.content_type)
+
+
+def export(obj: Obj) -> Obj:
+    """``?export=true`` of servers up to 1.17: the object without what a cluster adds."""
+    out: Obj = json.loads(dump_json(obj))
+    meta = out["metadata"]
+    for key in ("uid", "resourceVersion", "selfLink", "namespace", "deletionTimestamp"):
+        meta.pop(key, None)
+    meta["creationTimestamp"] = None
+    if "status" in out:
+        out["status"] = {}
+    return out
+
+
+def dotted(path: Iterable[str | int]) -> str:
+    """A field's path as the strict decoder writes it: ``spec.ports[0].name``."""
+    steps = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in path)
+    return "".join(steps).removeprefix(".")

@@ -1,0 +1,212 @@
+"""Serves a watch: selected events since a revision, as a stream of JSON lines."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.apiserver.config import (
+    BOOKMARK_PERIOD_S,
+    MAX_WATCH_BACKLOG,
+    MIN_WATCH_S,
+    WATCH_LIVENESS_S,
+)
+from podwire.agents.apiserver.protocol.streaming import stream
+from podwire.agents.apiserver.storage.worker_pool import in_parts
+from podwire.emulator.base.ticks import next_tick
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, expired
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable
+
+    from aiohttp import web
+
+    from podwire.agents.apiserver.protocol.forms import Form
+    from podwire.agents.apiserver.protocol.streaming import Write
+    from podwire.agents.apiserver.storage.cache import Cache, Entry, Event
+    from podwire.agents.apiserver.storage.lists import Selection
+
+INITIAL_END = "k8s.io/initial-events-end"
+
+
+class Watcher:
+    """The queue between the cache and one client; ``lost`` ends the stream."""
+
+    __slots__ = ("_matches", "lost", "queue", "wake")
+
+    def __init__(self, matches: Callable[[Entry], bool]) -> None:
+        self._matches = matches
+        self.queue: deque[tuple[str, Event]] = deque()
+        self.wake = asyncio.Event()
+        self.lost = False
+
+    def deliver(self, event: Event | None) -> None:
+        """Take an event as this client sees it: a change may enter or leave the selection."""
+        if self.lost:
+            # After a lost event, send nothing more: the client would resume behind the gap.
+            return
+        if event is None or len(self.queue) >= MAX_WATCH_BACKLOG:
+            self.lost = True
+            self.wake.set()
+            return
+        had = event.before is not None and self._matches(event.before)
+        has = event.after is not None and self._matches(event.after)
+        if has:
+            self.queue.append(("MODIFIED" if had else "ADDED", event))
+        elif had:
+            self.queue.append(("DELETED", event))
+        else:
+            return
+        self.wake.set()
+
+
+class WatchRequest:
+    """The parameters of a watch, read from the query."""
+
+    __slots__ = ("bookmarks", "initial_events", "revision", "timeout_s")
+
+    def __init__(self, query: Any, rng: random.Random) -> None:
+        self.bookmarks = query.get("allowWatchBookmarks") in ("true", "1")
+        self.revision = parse_revision(query)
+        self.initial_events = query.get("sendInitialEvents") in ("true", "1")
+        match = query.get("resourceVersionMatch", "")
+        if match and "sendInitialEvents" not in query:
+            raise StatusError(
+                422,
+                "Invalid",
+                'ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: '
+                "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
+            )
+        if "sendInitialEvents" in query and match != "NotOlderThan":
+            raise StatusError(
+                422,
+                "Invalid",
+                'ListOptions.meta.k8s.io "" is invalid: resourceVersionMatch: Forbidden: '
+                "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
+            )
+        try:
+            seconds = int(query.get("timeoutSeconds") or 0)
+        except ValueError:
+            raise bad_request(
+                f'strconv.ParseInt: parsing "{query["timeoutSeconds"]}": invalid syntax'
+            ) from None
+        self.timeout_s = float(seconds) if seconds > 0 else MIN_WATCH_S * (1 + rng.random())
+
+
+def parse_revision(query: Any) -> int | None:
+    """``resourceVersion`` as a number, None where it is not given; StatusError 400."""
+    text = query.get("resourceVersion") or ""
+    if not text:
+        return None
+    if not (text.isascii() and text.isdigit()):
+        raise bad_request(
+            f'Invalid value: "{text}": strconv.ParseUint: parsing "{text}": invalid syntax'
+        )
+    return int(text)
+
+
+async def serve(
+    request: web.BaseRequest,
+    cache: Cache,
+    directory: str,
+    asked: WatchRequest,
+    form: Form,
+    selection: Selection,
+) -> web.StreamResponse:
+    """Serve a watch until its timeout, the client disconnects, events were lost, or the end."""
+    matches = selection.matches
+    watcher = Watcher(matches)
+    if asked.revision:
+        await cache.reach(asked.revision)
+    else:
+        await cache.fresh()
+    # A reload of the cache makes new buckets, so this one is looked up after the waiting.
+    bucket = cache.bucket(directory)
+    too_old: StatusError | None = None
+    existing: list[Entry] = []
+    revision = cache.revision
+    # From here to subscribe nothing awaits, so no event falls between.
+    if asked.initial_events or not asked.revision:
+        existing = bucket.snapshot()
+    else:
+        try:
+            for event in bucket.since(asked.revision):
+                watcher.deliver(event)
+        except StatusError as error:
+            too_old = error
+    number = cache.subscribe(bucket, watcher.deliver, selection)
+
+    async def produce(write: Write) -> None:
+        if too_old is not None:
+            await write(_error_line(too_old))
+            return
+        try:
+            await show(write)
+        except StatusError as error:  # of a webhook that converts
+            await write(_error_line(error))
+
+    async def show(write: Write) -> None:
+        async for part in in_parts(existing):
+            await form.prepare(part)
+            if added := b"".join(form.added(entry) for entry in part if matches(entry)):
+                await write(added)
+        if asked.initial_events:
+            await write(form.bookmark(revision, {INITIAL_END: "true"}))
+        await _pump(request, write, watcher, cache, asked, form)
+
+    try:
+        return await stream(request, form.content_type, produce)
+    finally:
+        bucket.watchers.remove(number)
+
+
+async def _pump(
+    request: web.BaseRequest,
+    write: Write,
+    watcher: Watcher,
+    cache: Cache,
+    asked: WatchRequest,
+    form: Form,
+) -> None:
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + asked.timeout_s
+    bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if asked.bookmarks else deadline
+    look_at = 0.0
+    # It outlasts many events: a timeout around each waiting would cost as much as an event.
+    timer: asyncio.TimerHandle | None = None
+    try:
+        while True:
+            watcher.wake.clear()
+            while watcher.queue:
+                events = tuple(watcher.queue)
+                watcher.queue.clear()
+                await form.prepare(event.shown(kind) for kind, event in events)
+                await write(b"".join(form.line(kind, event) for kind, event in events))
+            if cache.is_closing:
+                return
+            if watcher.lost:
+                await write(_error_line(expired("the watch fell behind; list again")))
+                return
+            now = loop.time()
+            if now >= look_at:
+                if request.transport is None:
+                    return
+                # One at the end, too: the next watch begins there.
+                if asked.bookmarks and now >= min(bookmark_at, deadline):
+                    bookmark_at = next_tick(now, BOOKMARK_PERIOD_S)
+                    await write(form.bookmark(cache.revision, None))
+                if now >= deadline:
+                    return
+                look_at = min(deadline, bookmark_at, next_tick(now, WATCH_LIVENESS_S))
+                timer = loop.call_at(look_at, watcher.wake.set)
+            await watcher.wake.wait()
+    finally:
+        if timer is not None:
+            timer.cancel()
+
+
+def _error_line(error: StatusError) -> bytes:
+    return dump_json({"type": "ERROR", "object": error.to_status()}) + b"\n"

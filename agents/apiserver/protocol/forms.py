@@ -1,0 +1,167 @@
+"""The representations of objects in responses: the object, a Table, or only its metadata."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.apiserver.protocol.negotiate import JSON
+from podwire.agents.apiserver.storage.worker_pool import in_parts
+from podwire.emulator.kube.apimachinery.convert import from_storage
+from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.status import bad_request
+from podwire.emulator.kube.apimachinery.table import TableOptions, partial_metadata, rows, table
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from podwire.agents.apiserver.protocol.negotiate import Accepted
+    from podwire.agents.apiserver.storage.cache import Entry, Event
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+META: Final = "meta.k8s.io"
+OBJECT_KINDS: Final = frozenset(
+    (kind, META, version)
+    for kind in ("Table", "PartialObjectMetadata")
+    for version in ("v1", "v1beta1")
+)
+LIST_KINDS: Final = frozenset(
+    (kind, META, version)
+    for kind in ("Table", "PartialObjectMetadataList")
+    for version in ("v1", "v1beta1")
+)
+
+
+class Form:
+    """The representation that one request asks for."""
+
+    def __init__(
+        self, resource: ResourceType, accepted: Accepted, query: Any, now: Callable[[], float]
+    ) -> None:
+        self.resource = resource
+        self.accepted = accepted
+        self._now = now
+        self._gv = resource.group_version
+        self._head = b'{"kind":"%b","apiVersion":"%b",' % (
+            resource.kind.encode(),
+            self._gv.encode(),
+        )
+        include = query.get("includeObject") or "Metadata"
+        if include not in ("Metadata", "Object", "None"):
+            raise bad_request(f'unrecognized includeObject value: "{include}"')
+        self._options = TableOptions(include, True, accepted.version or "v1")
+        self._first = True
+        # None if a client gets the fields as they are stored.
+        self._convert = None if resource.from_storage is None else self.convert
+
+    @property
+    def content_type(self) -> str:
+        """The Content-Type of an answer in this form."""
+        return self.accepted.media
+
+    async def prepare(self, entries: Iterable[Entry]) -> None:
+        """Have objects ready for ``many``, ``line`` and ``added`` where a webhook converts them."""
+        if self.resource.prepare is not None:
+            await self.resource.prepare([entry.obj for entry in entries])
+
+    def convert(self, obj: Obj) -> Obj:
+        """The version this client asked for."""
+        return from_storage(self.resource, obj)
+
+    def one(self, obj: Obj) -> Any:
+        """A single object (already in the client's version) in this form."""
+        if self.accepted.kind == "Table":
+            meta = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
+            return table(self.resource.printer, [obj], self._now(), meta, self._options)
+        if self.accepted.kind == "PartialObjectMetadata":
+            return partial_metadata(obj, self.accepted.version)
+        return obj
+
+    def stored(self, entry: Entry) -> bytes | None:
+        """A single object as it is stored; None if this form is another."""
+        if self.accepted.kind or self._convert is not None or self.accepted.media != JSON:
+            return None
+        return b"%b%b}\n" % (self._head, entry.body(self._gv, None))
+
+    async def many(self, entries: Sequence[Entry], metadata: Obj) -> bytes:
+        """A list in this form, as JSON with its newline."""
+        kind, version, now = self.accepted.kind, self.accepted.version, self._now()
+        printer = self.resource.printer
+        if kind == "Table":
+            empty = table(printer, [], now, metadata, self._options)
+
+            def encode(part: Sequence[Entry]) -> bytes:
+                objects = [self.convert(entry.obj) for entry in part]
+                return dump_json(rows(printer, objects, now, self._options))[1:-1]
+
+        elif kind == "PartialObjectMetadataList":
+            api_version = f"{META}/{version}"
+            empty = {"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": []}
+
+            def encode(part: Sequence[Entry]) -> bytes:
+                return dump_json([partial_metadata(e.obj, version) for e in part])[1:-1]
+
+        else:
+            empty = {
+                "kind": f"{self.resource.kind}List",
+                "apiVersion": self._gv,
+                "metadata": metadata,
+                "items": [],
+            }
+
+            def encode(part: Sequence[Entry]) -> bytes:
+                return b",".join(b"{%b}" % entry.body(self._gv, self._convert) for entry in part)
+
+        items = [encode(part) async for part in in_parts(entries)]
+        return dump_json(empty).removesuffix(b"]}") + b",".join(items) + b"]}\n"
+
+    def line(self, kind: str, event: Event) -> bytes:
+        """A watch event."""
+        if self.accepted.kind:
+            return self._special(kind, self.convert(event.shown(kind).obj))
+        return event.line(kind, self._gv, self._head, self._convert)
+
+    def added(self, entry: Entry) -> bytes:
+        """An object that was there before the watch."""
+        if self.accepted.kind:
+            return self._special("ADDED", self.convert(entry.obj))
+        body = entry.body(self._gv, self._convert)
+        return b'{"type":"ADDED","object":%b%b}}\n' % (self._head, body)
+
+    def _special(self, kind: str, obj: Obj) -> bytes:
+        return dump_json({"type": kind, "object": self._special_object(obj)}) + b"\n"
+
+    def _special_object(self, obj: Obj) -> Obj:
+        version = self.accepted.version
+        if self.accepted.kind != "Table":
+            return partial_metadata(obj, version)
+        options = self._options._replace(headers=self._first)
+        self._first = False
+        meta = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
+        return table(self.resource.printer, [obj], self._now(), meta, options)
+
+    def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
+        """A BOOKMARK line."""
+        meta: Obj = {"resourceVersion": str(revision), "creationTimestamp": None}
+        if annotations:
+            meta["annotations"] = annotations
+        obj: Obj = {
+            "kind": self.resource.kind,
+            "apiVersion": self._gv,
+            "metadata": meta,
+        }
+        if self.accepted.kind == "Table":
+            options = self._options._replace(headers=self._first)
+            self._first = False
+            obj = table(
+                self.resource.printer, [], self._now(), {"resourceVersion": str(revision)},
+                options,
+            )  # fmt: skip
+            if annotations:
+                obj["rows"] = [{"cells": [], "object": {
+                    "kind": "PartialObjectMetadata", "apiVersion": f"{META}/v1", "metadata": meta,
+                }}]  # fmt: skip
+        elif self.accepted.kind:
+            obj = {**obj, "kind": "PartialObjectMetadata",
+                   "apiVersion": f"{META}/{self.accepted.version}"}  # fmt: skip
+        return dump_json({"type": "BOOKMARK", "object": obj}) + b"\n"

@@ -1,0 +1,212 @@
+"""``pods|services|nodes/NAME/proxy/PATH``: HTTP through the API server into the cluster.
+
+NAME may be ``scheme:name:port``.  A node's own requests go to its kubelet; those for pods and
+services go through the kubelet of the pod's node (agents/kubelet/api/http_proxy.py).
+Source: k8s.io/kubernetes pkg/registry/core/{pod,service,node}, k8s.io/apimachinery util/proxy.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import aiohttp
+from aiohttp import web
+from yarl import URL
+
+from podwire.agents.apiserver.proxy.nodeproxy import next_piece
+from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
+    from podwire.emulator.kube.apimachinery.objects import Obj
+
+_NOT_PASSED_ON: Final = frozenset(
+    (
+        *("connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te"),
+        *("trailer", "transfer-encoding", "upgrade", "content-length", "authorization", "host"),
+    )
+)
+# Headers of requests to webhooks, for the kubelet that sends them
+# (agents/kubelet/api/http_proxy.py): the name that the certificate has to be for, and who may have
+# signed it (PEM as Base64 in pieces).
+SERVER_NAME: Final = "Podwire-Server-Name"
+AUTHORITIES: Final = "Podwire-Authorities"
+# A longer page keeps its links as they are; upstream holds any page in memory.
+LONGEST_PAGE: Final = 1 << 20
+# In the answer, if the request has not reached its target.
+UNREACHED: Final = "Podwire-Unreached"
+
+
+class Address(NamedTuple):
+    """The target of a request: the kubelet's base URL, and the path there."""
+
+    kubelet: str
+    prefix: str
+
+
+class Endpoint(NamedTuple):
+    """A pod of a Service: the base URL of its node's kubelet, its address and port."""
+
+    kubelet: str
+    ip: str
+    port: int
+
+
+class BrokenOffError(ConnectionResetError):
+    """An answer that ended before its end, when a part of it was sent already."""
+
+
+def split_name(text: str) -> tuple[str, str, str]:
+    """(scheme, name, port) of ``[scheme:]name[:port]``; StatusError 400."""
+    parts = text.split(":")
+    match parts:
+        case [name]:
+            return "http", name, ""
+        case [name, port]:
+            return "http", name, port
+        case [scheme, name, port] if scheme in ("", "http", "https"):
+            return scheme or "http", name, port
+    raise bad_request(f'invalid service request "{text}"')
+
+
+async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResponse:
+    """Forward a request and its response.  StatusError 400, 404 or 503."""
+    request = call.request
+    if not path and not request.path.endswith("/") and request.method in ("GET", "HEAD"):
+        query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
+        return web.Response(status=301, headers={"Location": f"{request.path}/{query}"})
+    scheme, name, port = split_name(call.name)
+    obj = await nodes.stored(call.resource.plural, call.namespace, name)
+    match call.resource.plural:
+        case "nodes":
+            address = Address(nodes.kubelet_of(name), "")
+        case "pods":
+            address = _pod(nodes, obj, scheme, name, port)
+        case _:
+            address = service_address(nodes, obj, scheme, call.namespace, name, port)
+    # /api/v1/nodes/NAME/proxy/… or /api/v1/namespaces/NAMESPACE/pods/NAME/proxy/…
+    before = 8 if call.namespace else 6
+    after = "/" + "".join(request.raw_path.partition("?")[0].split("/", before)[before:])
+    query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
+    url = URL(f"{address.kubelet}{address.prefix}{after}{query}", encoded=True)
+    target = address.prefix.removeprefix(f"/proxy/{scheme}/").replace("/", ":")
+    behind = Behind("/".join(request.path.split("/", before)[:before]), target, request.host)
+    return await _pass(nodes, request, url, behind)
+
+
+def _pod(nodes: NodeProxy, pod: Obj, scheme: str, name: str, port: str) -> Address:
+    ip = dig(pod, "status", "podIP")
+    if not ip:
+        raise bad_request("address not allowed")
+    declared = [each for c in items(pod, "spec", "containers") for each in items(c, "ports")]
+    if not port:
+        port = str(declared[0]["containerPort"]) if declared else "80"
+    elif not port.isdigit():
+        named = [each["containerPort"] for each in declared if each.get("name") == port]
+        if not named:
+            raise bad_request(f'no port named "{port}" in pod "{name}"')
+        port = str(named[0])
+    return Address(nodes.kubelet(pod, name), f"/proxy/{scheme}/{ip}/{port}")
+
+
+def service_address(
+    nodes: NodeProxy, service: Obj, scheme: str, namespace: str, name: str, port: str
+) -> Address:
+    """The way to a ready endpoint of a Service; StatusError 503 if there is none."""
+    kubelet, ip, number = service_endpoint(nodes, service, namespace, name, port)
+    return Address(kubelet, f"/proxy/{scheme}/{ip}/{number}")
+
+
+def service_endpoint(
+    nodes: NodeProxy, service: Obj, namespace: str, name: str, port: str
+) -> Endpoint:
+    """A ready endpoint of a Service; StatusError 503 if there is none."""
+    ports = items(service, "spec", "ports")
+    if port:
+        ports = [each for each in ports if port in (each.get("name"), str(each.get("port")))]
+    if not ports:
+        text = f'no service port "{port}" found for service "{name}"'
+        raise StatusError(503, "ServiceUnavailable", text)
+    wanted = ports[0].get("name") or ""
+    endpoints: Any = nodes.peek("endpoints", namespace, name) or {}
+    for subset in items(endpoints, "subsets"):
+        for each in items(subset, "ports"):
+            ready = items(subset, "addresses")
+            if (each.get("name") or "") == wanted and ready:
+                # Any pod of the Service will do; its node's kubelet forwards the request.
+                chosen = next((a for a in ready if a.get("nodeName")), None)
+                if chosen is not None:
+                    kubelet = nodes.kubelet_of(chosen["nodeName"])
+                    return Endpoint(kubelet, str(chosen["ip"]), int(each["port"]))
+    text = f'no endpoints available for service "{name}"'
+    raise StatusError(503, "ServiceUnavailable", text)
+
+
+async def _pass(
+    nodes: NodeProxy, request: web.BaseRequest, url: URL, behind: Behind
+) -> web.StreamResponse:
+    try:
+        headers = request.headers.items()
+        return await pass_on(request, nodes.session, url, headers, behind=behind)
+    except BrokenOffError:
+        raise
+    except (aiohttp.ClientError, OSError, TimeoutError) as error:
+        text = f"error trying to reach service: {str(error) or type(error).__name__}"
+        raise StatusError(503, "ServiceUnavailable", text) from None
+
+
+async def pass_on(
+    request: web.BaseRequest,
+    session: aiohttp.ClientSession,
+    url: URL,
+    headers: Iterable[tuple[str, str]],
+    *,
+    behind: Behind | None = None,
+    **options: Any,
+) -> web.StreamResponse:
+    """Send a request on, and its answer back as it comes; links of pages stay ``behind`` a proxy.
+
+    Raises BrokenOffError if the answer ends too early, and aiohttp's errors if there is none.
+    ``headers`` are sent without those that concern one connection only.
+    """
+    sent = [(name, value) for name, value in headers if name.lower() not in _NOT_PASSED_ON]
+    if request.content_length is not None:
+        sent.append(("Content-Length", str(request.content_length)))
+    body = request.content if request.can_read_body else None
+    answer = await session.request(
+        request.method, url, headers=sent, data=body, allow_redirects=False, **options
+    )
+    response = web.StreamResponse(status=answer.status, reason=answer.reason)
+    try:
+        for name, value in answer.headers.items():
+            if name.lower() not in _NOT_PASSED_ON:
+                response.headers.add(name, value)
+        page = b""
+        if behind and "Location" in answer.headers:
+            response.headers["Location"] = behind.link(answer.headers["Location"])
+        elif behind and answer.content_type == "text/html":
+            while len(page) <= LONGEST_PAGE:
+                if (piece := await next_piece(answer, request)) is None:
+                    text = behind.page(page.decode(errors="surrogateescape"))
+                    page = text.encode(errors="surrogateescape")
+                    break
+                page += piece
+        await response.prepare(request)
+        if page:
+            await response.write(page)
+        while (piece := await next_piece(answer, request)) is not None:
+            await response.write(piece)
+        await response.write_eof()
+        return response
+    except aiohttp.ClientError as error:
+        if not response.prepared:  # a page is read before any of it is sent
+            raise
+        # The status was sent already, so the error can only be shown by closing the connection.
+        raise BrokenOffError(f"the response was interrupted: {error}") from None
+    finally:
+        answer.close()

@@ -1,0 +1,1 @@
+"""The registry: creates, updates and deletes objects, including what is specific to a kind."""

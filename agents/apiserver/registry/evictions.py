@@ -1,0 +1,113 @@
+"""Deletes a pod if its PodDisruptionBudget has room for it."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
+from podwire.emulator.kube.apimachinery.kinds.policy.poddisruptionbudget import KIND as BUDGET
+from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.policy import disruptions
+from podwire.emulator.kube.apimachinery.times import rfc3339
+
+if TYPE_CHECKING:
+    from podwire.agents.apiserver.admission.core.request import Asked
+    from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
+
+# Attempts while others change the pod or its budget, and the pause after one (EvictionsRetry).
+TRIES: Final = 20
+PAUSE_S: Final = 0.5
+
+
+async def evict(
+    objects: Objects, namespace: str, name: str, options: DeleteOptions, asked: Asked | None = None
+) -> None:
+    """Delete the pod gracefully; StatusError 429 if that would break its budget."""
+    pod = await objects.current(POD, namespace, name)
+    for _ in range(TRIES):
+        if not disruptions.needs_no_budget(pod):
+            break
+        # A pending pod may start to run meanwhile.
+        try:
+            return await _delete(objects, pod, options, asked, unchanged=not _has_ended(pod))
+        except errors.StatusError as error:
+            if error.code != 409 or options.resource_version:
+                raise
+        pod = await objects.current(POD, namespace, name)
+    start = f"{namespace}/"
+    entries = tuple(objects.bucket(BUDGET).entries.items())
+    budget = disruptions.budget_of(pod, (e.obj for key, e in entries if key.startswith(start)))
+    if budget is None:
+        return await _delete(objects, pod, options, asked)
+    if disruptions.lets_go_unready(budget, pod):
+        try:
+            return await _delete(objects, pod, options, asked, unchanged=True)
+        except errors.StatusError as error:
+            if error.code != 409 or options.resource_version:
+                raise
+            raise disruptions.still_processed(name_of(budget)) from None
+
+    def take(current: Obj) -> Obj:
+        return disruptions.take(current, name, objects.now())
+
+    for left in reversed(range(TRIES)):
+        try:
+            await objects.modify(
+                *(BUDGET, namespace, name_of(budget), take),
+                subresource="status",
+                dry_run=options.dry_run,
+            )
+            break
+        except errors.StatusError as error:
+            if error.code != 409 or not left:
+                raise
+        await asyncio.sleep(PAUSE_S)
+    return await _delete(objects, pod, options, asked)
+
+
+def _has_ended(pod: Obj) -> bool:
+    phase = dig(pod, "status", "phase")
+    return phase in ("Succeeded", "Failed") or bool(pod["metadata"].get("deletionTimestamp"))
+
+
+async def _delete(
+    objects: Objects,
+    pod: Obj,
+    options: DeleteOptions,
+    asked: Asked | None,
+    *,
+    unchanged: bool = False,
+) -> None:
+    """Say in the pod why it ends, and delete it; with ``unchanged`` only in this version."""
+    meta = pod["metadata"]
+    version = options.resource_version or (meta["resourceVersion"] if unchanged else "")
+    if not (options.dry_run or _has_ended(pod)):
+
+        def mark(current: Obj) -> Obj:
+            if version not in ("", current["metadata"]["resourceVersion"]):
+                raise errors.conflict("pods", "", name_of(pod), errors.MODIFIED)
+            return _marked(current, objects.now())
+
+        marked = await objects.modify(
+            POD, meta["namespace"], name_of(pod), mark, subresource="status"
+        )
+        version = marked["metadata"]["resourceVersion"] if version else ""
+    options = options._replace(resource_version=version)
+    await objects.delete(POD, meta["namespace"], name_of(pod), options, asked)
+
+
+def _marked(pod: Obj, now: float) -> Obj:
+    kept = [c for c in items(pod, "status", "conditions") if c.get("type") != "DisruptionTarget"]
+    condition = {
+        "type": "DisruptionTarget",
+        "status": "True",
+        "lastProbeTime": None,
+        "lastTransitionTime": rfc3339(now),
+        "reason": "EvictionByEvictionAPI",
+        "message": "Eviction API: evicting",
+    }
+    sub(pod, "status")["conditions"] = [*kept, condition]
+    return pod

@@ -1,0 +1,503 @@
+"""The watch cache: every object in memory, one etcd watch, many client watches.
+
+One watch feeds all resources, so there is one order of events and one current revision, which is
+every list's resourceVersion.  Beside ``/registry/`` it may follow other roots, where a network's
+own resources live.  An object and an event are encoded once, however many watchers get them, and an
+event is shown only to those whom it may concern (``watchers.py``).  A read waits until the cache
+has seen this server's own latest write, so a client always reads what it wrote.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.apiserver.config import (
+    DECODED_S,
+    EVENTS_BEFORE_TRIM,
+    FRESH_TIMEOUT_S,
+    WATCH_RING,
+    WATCH_RING_BYTES,
+    WATCH_RING_DECODED,
+    WATCH_RING_OLDER,
+    WATCH_RING_S,
+)
+from podwire.agents.apiserver.storage.revisions import Revisions
+from podwire.agents.apiserver.storage.watchers import Watchers
+from podwire.emulator.base.cpython.memory import trim
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.fieldselector import selectable_fields
+from podwire.emulator.kube.apimachinery.objects import dump_json, parse_json
+from podwire.emulator.kube.apimachinery.status import (
+    expired,
+    internal,
+    too_large_revision,
+    unavailable,
+)
+
+if TYPE_CHECKING:
+    import logging
+    from collections.abc import Awaitable, Callable
+
+    from podwire.agents.apiserver.storage.lists import Selection
+    from podwire.agents.apiserver.storage.store import Change, Store, Stored, Written
+    from podwire.agents.apiserver.storage.watchers import Deliver
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+
+PREFIX: Final = b"/registry/"
+RETRY_S: Final = 0.2
+# How nearly all stored objects begin.
+_BEGINNING: Final = re.compile(rb"""\{(?:"(?:kind|apiVersion)":"[^"\\]*",){2}"metadata":\{(?=")""")
+
+
+class Entry:
+    """One version of one object; decoded when first needed, encoded once per API version."""
+
+    __slots__ = ("_bodies", "_fields", "_obj", "key", "revision", "value")
+
+    def __init__(self, key: str, value: bytes, revision: int, obj: Obj | None = None) -> None:
+        """``obj`` is what decoding the value would give, with the resourceVersion."""
+        self.key = key
+        self.value = value
+        self.revision = revision
+        self._obj = obj
+        self._bodies: dict[str, bytes] | None = None
+        self._fields: dict[str, str] | None = None
+
+    @property
+    def obj(self) -> Obj:
+        """The object with its resourceVersion; not to be changed by the caller."""
+        if self._obj is None:
+            obj = decode(self.value)
+            if obj is None:
+                raise internal(
+                    f"unable to decode {self.key}: the value in etcd is not an object; repair or "
+                    "delete the key"
+                )
+            obj.setdefault("metadata", {})["resourceVersion"] = str(self.revision)
+            self._obj = obj
+        return self._obj
+
+    def is_known_as(self, obj: Obj) -> bool:
+        """Whether it is decoded and equal; objects that share their parts are compared quickly."""
+        return self._obj is not None and self._obj == obj
+
+    def fields(self, resource: ResourceType) -> dict[str, str]:
+        """The fields a field selector may name."""
+        if self._fields is None:
+            self._fields = selectable_fields(resource, self.obj)
+        return self._fields
+
+    def body(self, form: str, convert: Callable[[Obj], Obj] | None) -> bytes:
+        """JSON of the members after kind and apiVersion, without braces.
+
+        Without ``convert`` it is as stored, and mostly need not be decoded for that.
+        """
+        if self._bodies is None:
+            self._bodies = {}
+        found = self._bodies.get(form)
+        if found is None:
+            found = self._stored_body() if convert is None else None
+        if found is None:
+            obj = self.obj if convert is None else convert(self.obj)
+            rest = {k: v for k, v in obj.items() if k not in ("kind", "apiVersion")}
+            found = dump_json(rest)[1:-1]
+        self._bodies[form] = found
+        return found
+
+    def _stored_body(self) -> bytes | None:
+        """The stored bytes with the resourceVersion; None if its place is not known."""
+        begins = _BEGINNING.match(self.value)
+        if begins is None or b'"resourceVersion"' in self.value:
+            return None
+        rest = self.value[begins.end() : -1]
+        return b'"metadata":{"resourceVersion":"%d",%b' % (self.revision, rest)
+
+    def forget(self) -> None:
+        """Keep only the stored bytes; the rest is made again if it is needed."""
+        self._obj = self._fields = self._bodies = None
+
+    def at(self, revision: int) -> Entry:
+        """The same object at another revision (the last state in a DELETED event)."""
+        return Entry(self.key, self.value, revision)
+
+
+def decode(value: bytes) -> Obj | None:
+    """The object in a stored value, None if it is not a JSON object."""
+    try:
+        obj = parse_json(value)
+    except (ValueError, RecursionError):
+        return None
+    if not isinstance(obj, dict) or not isinstance(obj.get("metadata", {}), dict):
+        return None
+    return obj
+
+
+class Event:
+    """A change of one object: ``before`` is None for a new one, ``after`` None for a deletion."""
+
+    __slots__ = ("_lines", "after", "before", "last", "revision")
+
+    def __init__(self, before: Entry | None, after: Entry | None, revision: int) -> None:
+        self.before = before
+        self.after = after
+        self.revision = revision
+        if after is not None:
+            self.last = after
+        else:
+            assert before is not None
+            self.last = before.at(revision)
+        self._lines: dict[tuple[str, str], bytes] | None = None
+
+    def forget(self) -> None:
+        """Keep only the stored bytes of what exists no longer."""
+        self._lines = None
+        if self.before is not None:
+            self.before.forget()
+        if self.after is None:
+            self.last.forget()
+
+    def shown(self, kind: str) -> Entry:
+        """The state to send: the former one if the object has left the watcher's selection."""
+        if kind == "DELETED" and self.after is not None and self.before is not None:
+            return self.before.at(self.revision)
+        return self.last
+
+    def line(
+        self, kind: str, form: str, head: bytes, convert: Callable[[Obj], Obj] | None
+    ) -> bytes:
+        """The watch line, made once per event type and API version."""
+        if self._lines is None:
+            self._lines = {}
+        found = self._lines.get((kind, form))
+        if found is None:
+            body = self.shown(kind).body(form, convert)
+            found = b'{"type":"%b","object":%b%b}}\n' % (kind.encode(), head, body)
+            self._lines[kind, form] = found
+        return found
+
+
+class Bucket:
+    """All objects of one directory (``ResourceType.directory``)."""
+
+    __slots__ = (
+        "_decoded",
+        "_order",
+        "_recent",
+        "_ring_bytes",
+        "entries",
+        "oldest",
+        "ring",
+        "watchers",
+    )
+
+    def __init__(self, revision: int) -> None:
+        self.entries: dict[str, Entry] = {}
+        self._order: list[str] | None = None
+        self.ring: deque[Event] = deque()
+        self._ring_bytes = 0
+        # The newest events that may be decoded.
+        self._decoded = 0
+        # How many events there were in each of the last seconds, as ``settle`` counts them.
+        self._recent = deque([0], maxlen=WATCH_RING_S)
+        # A watch may resume after any revision from here on.
+        self.oldest = revision
+        self.watchers = Watchers()
+
+    def order(self) -> list[str]:
+        """Keys in list order."""
+        if self._order is None:
+            self._order = sorted(self.entries)
+        return self._order
+
+    def snapshot(self) -> list[Entry]:
+        """All objects in list order, as they are now."""
+        entries = self.entries
+        return [entries[key] for key in self.order()]
+
+    def put(self, entry: Entry) -> Event:
+        """Store a new version."""
+        before = self.entries.get(entry.key)
+        self.entries[entry.key] = entry
+        if before is None:
+            self._order = None
+        return self._happened(Event(before, entry, entry.revision))
+
+    def drop(self, key: str, revision: int) -> Event | None:
+        """Remove an object; None if it was not there."""
+        before = self.entries.pop(key, None)
+        if before is None:
+            return None
+        self._order = None
+        return self._happened(Event(before, None, revision))
+
+    def _happened(self, event: Event) -> Event:
+        self._remember(event)
+        for deliver in self.watchers.of(event):
+            deliver(event)
+        return event
+
+    def _remember(self, event: Event) -> None:
+        ring = self.ring
+        ring.append(event)
+        self._ring_bytes += len(event.last.value)
+        self._recent[-1] += 1
+        while len(ring) > WATCH_RING or self._ring_bytes > WATCH_RING_BYTES:
+            self._drop_oldest()
+        self._decoded = min(self._decoded + 1, len(ring))
+        if self._decoded > WATCH_RING_DECODED:
+            ring[-self._decoded].forget()
+            self._decoded = WATCH_RING_DECODED
+
+    def _drop_oldest(self) -> None:
+        old = self.ring.popleft()
+        self._ring_bytes -= len(old.last.value)
+        self.oldest = old.revision
+
+    def settle(self) -> bool:
+        """Free what is no longer needed, once in DECODED_S; return whether something is left."""
+        ring = self.ring
+        new = min(self._recent[-1], self._decoded)
+        for place in range(new + 1, self._decoded + 1):
+            ring[-place].forget()
+        self._decoded = new
+        self._recent.append(0)
+        kept = max(WATCH_RING_OLDER, sum(self._recent))
+        while len(ring) > kept:
+            self._drop_oldest()
+        return new > 0 or len(ring) > WATCH_RING_OLDER
+
+    def since(self, revision: int) -> list[Event]:
+        """Events after ``revision``; StatusError 410 if they are no longer known."""
+        if revision < self.oldest:
+            raise expired(f"too old resource version: {revision} ({self.oldest})")
+        return [event for event in self.ring if event.revision > revision]
+
+
+class Cache:
+    """All buckets and the revision they have reached."""
+
+    def __init__(self, store: Store, log: logging.Logger, roots: tuple[str, ...] = ()) -> None:
+        """``roots`` are key prefixes beside ``/registry/``, ending in a slash."""
+        self._store = store
+        self._roots = tuple(root.encode() for root in roots)
+        self._log = log
+        self._buckets: dict[str, Bucket] = {}
+        self._waiting = Revisions(FRESH_TIMEOUT_S)
+        self._written = 0
+        # What this server is writing, by key: the watch may bring it before etcd's answer comes.
+        self._begun: dict[bytes, tuple[bytes, Obj]] = {}
+        # What it wrote and the watch has not brought yet, by key and revision.
+        self._expected: dict[tuple[bytes, int], Entry] = {}
+        # Every change after this revision has been seen.
+        self._complete_from = 0
+        self._next_watcher = 0
+        self._settling: asyncio.TimerHandle | None = None
+        self._events = 0
+        self.revision = 0
+        self.loaded = asyncio.Event()
+        self.is_closing = False
+        # Called after any change below a directory, and after the first load.
+        self.on_change: dict[str, Callable[[], None]] = {}
+
+    async def run(self) -> None:
+        """Keep the cache in step with etcd until cancelled.
+
+        An unexpected error ends it, and so the server: its next start reads everything anew.
+        """
+        while True:
+            try:
+                await self._load()
+                await self._follow()
+            except (PodwireError, OSError) as error:
+                self._log.log(level_of(error), "etcd watch failed: %s; relisting", error)
+                await asyncio.sleep(RETRY_S)
+
+    async def _load(self) -> None:
+        stored, revision = await self._store.load(PREFIX)
+        for root in self._roots:
+            # The watch repeats changes between the two reads.
+            stored += (await self._store.load(root))[0]
+        for bucket in self._buckets.values():
+            for deliver in bucket.watchers.every():
+                deliver(None)
+        self._buckets = {}
+        self._expected.clear()
+        self.revision = self._complete_from = revision
+        for item in stored:
+            self._take(item)
+        for notify in self.on_change.values():
+            notify()
+        self._waiting.reached(self.revision)
+        self.loaded.set()
+
+    def _take(self, item: Stored) -> None:
+        if self._is_readable(item.key, item.value):
+            directory, key = self._split(item.key)
+            self.bucket(directory).entries[key] = Entry(key, item.value, item.revision)
+
+    def _is_readable(self, key: bytes, value: bytes) -> bool:
+        """False for a value that is no Kubernetes object, as other programs may write below a root.
+
+        Below ``/registry/`` only this server writes, so values there are not checked.
+        """
+        if not key.startswith(self._roots) or decode(value) is not None:
+            return True
+        self._log.warning("skipping %s: the value is not an object", key.decode("utf-8", "replace"))
+        return False
+
+    async def _follow(self) -> None:
+        first = min((PREFIX, *self._roots))
+        end = _prefix_end(max((PREFIX, *self._roots)))
+        async with self._store.watch(first, end, self.revision + 1) as batches:
+            async for changes, revision in batches:
+                for change in changes:
+                    if change.key.startswith((PREFIX, *self._roots)):
+                        self._apply(change)
+                self.revision = max(self.revision, revision)
+                self._waiting.reached(self.revision)
+
+    def _apply(self, change: Change) -> None:
+        self.revision = max(self.revision, change.revision)
+        directory, key = self._split(change.key)
+        bucket = self.bucket(directory)
+        if change.value is None or not self._is_readable(change.key, change.value):
+            bucket.drop(key, change.revision)
+        else:
+            bucket.put(self._own(change, change.value) or Entry(key, change.value, change.revision))
+        # Heartbeats replace what they free.
+        self._events += not directory.endswith("/leases")
+        if self._settling is None:
+            self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
+        notify = self.on_change.get(directory)
+        if notify is not None:
+            notify()
+
+    def _own(self, change: Change, value: bytes) -> Entry | None:
+        """The entry of a change that this server made; it knows the object."""
+        expected = self._expected.pop((change.key, change.revision), None)
+        if expected is not None or (begun := self._begun.get(change.key)) is None:
+            return expected
+        return self._decoded(change.key, *begun, change.revision) if begun[0] == value else None
+
+    def _decoded(self, key: bytes, value: bytes, obj: Obj, revision: int) -> Entry:
+        metadata = {**obj["metadata"], "resourceVersion": str(revision)}
+        return Entry(self._split(key)[1], value, revision, {**obj, "metadata": metadata})
+
+    def _settle(self) -> None:
+        """Free what watchers needed of the last events, and end when there are no new ones."""
+        self._settling = None
+        left = [bucket.settle() for bucket in self._buckets.values()]
+        if any(left):
+            self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
+        elif self._events >= EVENTS_BEFORE_TRIM:
+            self._events = 0
+            trim()
+
+    def _split(self, key: bytes) -> tuple[str, str]:
+        """(directory, ``ns/name`` or ``name``) of a key."""
+        for root in self._roots:
+            if key.startswith(root):
+                plural, _, rest = key[len(root) :].decode("utf-8", "replace").partition("/")
+                return root.decode() + plural, rest
+        return _registry_split(key)
+
+    def bucket(self, directory: str) -> Bucket:
+        """The bucket of a directory, made when first asked for."""
+        found = self._buckets.get(directory)
+        if found is None:
+            found = self._buckets[directory] = Bucket(self._complete_from)
+        return found
+
+    def snapshot(self, directory: str) -> tuple[Entry, ...]:
+        """The entries of a directory as they are now; a thread may ask."""
+        found = self._buckets.get(directory)
+        return () if found is None else tuple(found.entries.values())
+
+    def wrote(self, revision: int) -> None:
+        """Note a write of this server at ``revision``, which later reads must see."""
+        self._written = max(self._written, revision)
+
+    async def write(
+        self, key: bytes, value: bytes, obj: Obj, writing: Awaitable[Written]
+    ) -> Written:
+        """Wait for a write of this server, whose object then need not be decoded.
+
+        ``obj`` has no resourceVersion.  It is shared from now on, and nobody may change it.
+        """
+        begun = self._begun[key] = (value, obj)
+        try:
+            written = await writing
+        finally:
+            if self._begun.get(key) is begun:  # else another write has begun meanwhile
+                del self._begun[key]
+        if written.done and written.revision > self.revision:
+            self._expected[key, written.revision] = self._decoded(key, value, obj, written.revision)
+        return written
+
+    def written(self, key: bytes, revision: int) -> Entry | None:
+        """An object at this revision, if it is the newest, or will be."""
+        directory, name = self._split(key)
+        entry = self._expected.get((key, revision)) or self.bucket(directory).entries.get(name)
+        return entry if entry is not None and entry.revision == revision else None
+
+    async def fresh(self) -> None:
+        """Wait until the cache holds this server's own latest write."""
+        if self.revision < self._written:
+            await self.reach(self._written)
+
+    async def reach(self, revision: int) -> None:
+        """Wait for a revision; StatusError 504 if it does not come in time."""
+        if self.revision >= revision:
+            return
+        if not await self._waiting.wait(revision):
+            if revision <= self._written:
+                raise unavailable("the etcd watch is lagging; try again")
+            raise too_large_revision(revision, self.revision)
+
+    def subscribe(
+        self, bucket: Bucket, deliver: Deliver, selection: Selection | None = None
+    ) -> int:
+        """Call ``deliver`` with each event of a bucket that may concern the selection.
+
+        It gets None when history is lost or at the end.
+        """
+        self._next_watcher += 1
+        bucket.watchers.add(self._next_watcher, deliver, selection)
+        return self._next_watcher
+
+    def end_watches(self) -> None:
+        """Let every watch end now: the server waits for its requests before it ends."""
+        self.is_closing = True
+        if self._settling is not None:
+            self._settling.cancel()
+        for bucket in self._buckets.values():
+            for deliver in bucket.watchers.every():
+                deliver(None)
+
+
+def _prefix_end(prefix: bytes) -> bytes:
+    """The first key after all that begin with ``prefix``, which ends in a slash."""
+    return prefix[:-1] + bytes([prefix[-1] + 1])
+
+
+def _registry_split(key: bytes) -> tuple[str, str]:
+    """(directory, ``ns/name`` or ``name``) of ``/registry/<directory>/…``."""
+    directory, _, rest = key[len(PREFIX) :].decode("utf-8", "replace").partition("/")
+    if directory == "services":
+        # The one directory with two below it: services/specs and services/endpoints.
+        part, _, rest = rest.partition("/")
+        directory = f"{directory}/{part}"
+    return directory, rest
+
+
+def object_key(directory: str, namespace: str, name: str) -> bytes:
+    """The etcd key of an object."""
+    path = f"{namespace}/{name}" if namespace else name
+    prefix = b"" if directory.startswith("/") else PREFIX
+    return prefix + f"{directory}/{path}".encode()

@@ -1,0 +1,136 @@
+"""Selecting and paging lists."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import json
+from collections import OrderedDict
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from podwire.agents.apiserver.config import MAX_LIST_SNAPSHOTS
+from podwire.agents.apiserver.storage.worker_pool import select
+from podwire.emulator.kube.apimachinery import fieldselector, labels
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.status import bad_request, expired
+
+if TYPE_CHECKING:
+    import random
+
+    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.storage.cache import Bucket, Entry
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+_BAD_TOKEN = "invalid continue token: continue key is not valid"
+_TOO_OLD = (
+    "The provided continue parameter is too old to display a consistent list result. You can start "
+    "a new list without the continue parameter."
+)
+
+
+class Selection(NamedTuple):
+    """The namespace and the selectors of a request."""
+
+    resource: ResourceType
+    prefix: str
+    labels: labels.Selector
+    fields: fieldselector.FieldSelector
+
+    @classmethod
+    def of(cls, call: Call) -> Selection:
+        """From the path and the query; StatusError 400 for a bad selector."""
+        prefix = f"{call.namespace}/" if call.namespace else ""
+        try:
+            by_label = labels.parse(call.query.get("labelSelector") or "")
+        except labels.SelectorError as error:
+            raise bad_request(str(error)) from None
+        known = fieldselector.selectable_fields(call.resource, {})
+        try:
+            by_field = fieldselector.parse(call.query.get("fieldSelector") or "", known)
+        except labels.SelectorError as error:
+            raise bad_request(str(error)) from None
+        if call.name:
+            term = fieldselector.FieldTerm("metadata.name", True, call.name)
+            by_field = fieldselector.FieldSelector((*by_field.terms, term))
+        return cls(call.resource, prefix, by_label, by_field)
+
+    def matches(self, entry: Entry) -> bool:
+        """Whether the request selects this object."""
+        if self.prefix and not entry.key.startswith(self.prefix):
+            return False
+        if self.labels.requirements and not self.labels.matches(
+            dig(entry.obj, "metadata", "labels")
+        ):
+            return False
+        return not self.fields.terms or self.fields.matches(entry.fields(self.resource))
+
+    @property
+    def place(self) -> str:
+        """The collection: where its objects are kept, and the namespace."""
+        return f"{self.resource.directory} {self.prefix}"
+
+    @property
+    def selects(self) -> bool:
+        """Whether a label or field selector narrows the list."""
+        return bool(self.labels.requirements or self.fields.terms)
+
+
+class ListPages:
+    """Pages of lists; each list is a snapshot, whose rest is kept for the next page."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self._rng = rng
+        # Random number → revision, which list it is, what is left of it.
+        self._left: OrderedDict[int, tuple[int, str, list[Entry]]] = OrderedDict()
+
+    async def page(
+        self, query: Any, bucket: Bucket, revision: int, selection: Selection
+    ) -> tuple[list[Entry], Obj]:
+        """The entries of one page and the list's metadata.  StatusError 400 or 410."""
+        try:
+            limit = int(query.get("limit") or 0)
+        except ValueError:
+            raise bad_request(
+                f'strconv.ParseInt: parsing "{query["limit"]}": invalid syntax'
+            ) from None
+        token = query.get("continue") or ""
+        if token:
+            revision, entries = self._resume(token, selection.place)
+        else:
+            entries = await select(bucket.snapshot(), selection.matches)
+        metadata: Obj = {"resourceVersion": str(revision)}
+        if 0 < limit < len(entries):
+            metadata["continue"] = self._keep(revision, selection.place, entries[limit:])
+            if not selection.selects:
+                metadata["remainingItemCount"] = len(entries) - limit
+            entries = entries[:limit]
+        return entries, metadata
+
+    def _keep(self, revision: int, place: str, left: list[Entry]) -> str:
+        # After a restart of the server, tokens of its former run are unknown.
+        number = self._rng.getrandbits(63)
+        self._left[number] = (revision, place, left)
+        while len(self._left) > MAX_LIST_SNAPSHOTS:
+            self._left.popitem(last=False)
+        token = json.dumps(
+            {"v": "meta.k8s.io/v1", "rv": revision, "start": str(number)},
+            separators=(",", ":"),
+        )
+        return base64.urlsafe_b64encode(token.encode()).decode().rstrip("=")
+
+    def _resume(self, token: str, place: str) -> tuple[int, list[Entry]]:
+        try:
+            padded = token + "=" * (-len(token) % 4)
+            decoded = json.loads(base64.urlsafe_b64decode(padded.encode()))
+            number = int(decoded["start"])
+        except (binascii.Error, ValueError, KeyError, TypeError, RecursionError) as error:
+            why = error if isinstance(error, binascii.Error) else "it was not issued by this server"
+            raise bad_request(f"{_BAD_TOKEN}: {why}") from None
+        found = self._left.get(number)
+        if found is None:
+            raise expired(_TOO_OLD)
+        revision, of, left = found
+        if of != place:
+            raise bad_request(f"{_BAD_TOKEN}: it belongs to another list")
+        return revision, left

@@ -1,0 +1,1 @@
+"""Validation of the kinds in the core group."""

@@ -1,0 +1,48 @@
+"""The way from client-side to server-side apply, as upstream paves it for kubectl.
+
+``kubectl apply`` leaves what it applied in an annotation.  ``kubectl apply --server-side`` may
+change those fields without a conflict, as they are the same user's, and the annotation follows, so
+that there is a way back (apimachinery/pkg/util/managedfields/internal/lastapplied*.go).
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.kube.apimachinery.objects import dig, dump_json, sub
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.patch.fieldset import PathSet, Walker
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
+# The only field manager that is meant.
+KUBECTL: Final = "kubectl"
+
+
+def client_side_fields(resource: ResourceType, live: Obj, have: PathSet, walker: Walker) -> PathSet:
+    """The fields that client-side apply set last and that nobody has changed since.
+
+    ``have`` are all of the object.
+    """
+    try:
+        applied = json.loads(dig(live, "metadata", "annotations", ANNOTATION) or "null")
+    except (ValueError, RecursionError):
+        return {}
+    if not isinstance(applied, dict) or applied.get("apiVersion") != resource.group_version:
+        return {}
+    fields = walker.paths(applied, resource.schema)
+    return {path: value for path, value in fields.items() if have.get(path) == value}
+
+
+def follow(out: Obj, manifest: Obj) -> None:
+    """Write the manifest of a server-side apply into the annotation, if there is one, in place."""
+    if not dig(out, "metadata", "annotations", ANNOTATION):
+        return
+    meta = dict(manifest.get("metadata") or {})
+    if meta.get("annotations"):
+        meta["annotations"] = {k: v for k, v in meta["annotations"].items() if k != ANNOTATION}
+    text = dump_json({**manifest, "metadata": meta})
+    sub(sub(out, "metadata"), "annotations")[ANNOTATION] = f"{text.decode()}\n"

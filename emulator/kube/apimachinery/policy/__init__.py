@@ -1,0 +1,1 @@
+"""Policies: disruption budgets, limit ranges, Pod Security Standards and resource quotas."""

@@ -1,0 +1,1 @@
+"""Schemas of custom resources: pruning, defaulting and validation."""

@@ -1,0 +1,1 @@
+"""Images of the sample applications in tutorials and books."""

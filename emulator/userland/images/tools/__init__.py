@@ -1,0 +1,1 @@
+"""Images of Linux distributions and command-line tools."""

@@ -1,0 +1,1 @@
+"""Commands that encode, hash and dump bytes."""

@@ -1,0 +1,1 @@
+"""kubectl's troubleshooting and debugging commands."""

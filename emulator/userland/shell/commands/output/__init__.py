@@ -1,0 +1,1 @@
+"""Commands that generate text from their arguments."""

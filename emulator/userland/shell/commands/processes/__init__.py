@@ -1,0 +1,1 @@
+"""Commands that list, signal and time processes."""

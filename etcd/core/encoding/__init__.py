@@ -1,0 +1,1 @@
+"""Encodings: bbolt files, CRC-32C, JSON and protobuf."""

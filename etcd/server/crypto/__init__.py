@@ -1,0 +1,1 @@
+"""Password hashes, JSON Web Tokens and self-signed certificates."""
