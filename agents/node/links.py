@@ -131,7 +131,7 @@ class Links:
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
         """Learn the names of nodes, which may not be in the cluster file."""
-        new = {parse_ip(entry.ip): entry.name for entry in entries}
+        new: dict[int, str] = {parse_ip(entry.ip): entry.name for entry in entries}
         if not new.items() <= self._machines.items():
             self._machines |= new
             if self._cuts:

@@ -9,13 +9,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.emulator.net.addr import join_host_port, split_host_port
 from podwire.emulator.userland.images.agnhost.core.close_wait import ClientOptions, read_options
 from podwire.emulator.userland.images.agnhost.core.command_line import (
     CommandLineError,
     Flag,
     parse,
 )
-from podwire.emulator.userland.images.agnhost.core.go_text import join_host_port, split_host_port
 from podwire.emulator.userland.images.agnhost.core.grpc_health import HealthConnection
 from podwire.emulator.userland.images.agnhost.core.guest_store import (
     MAX_KEYS,

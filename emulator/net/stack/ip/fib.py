@@ -11,7 +11,7 @@ import enum
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import Prefix, mask_of
+from podwire.emulator.net.addr import IP_MAX, Prefix, mask_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -84,6 +84,9 @@ class NextHop:
 
 def path_hash(src: int, dst: int, more: int = 0) -> int:
     """Hash a flow to 32 bits to choose its next hop; the same on every run (fib_multipath_hash)."""
+    if dst > IP_MAX:
+        # Fold IPv6 addresses, which often differ only above their low 32 bits.
+        src, dst = src % IP_MAX, dst % IP_MAX
     value = (src * 0x9E3779B1 ^ dst * 0x85EBCA77 ^ more * 0xC2B2AE3D) & 0xFFFFFFFF
     value = (value ^ value >> 16) * 0x7FEB352D & 0xFFFFFFFF
     value = (value ^ value >> 15) * 0x846CA68B & 0xFFFFFFFF

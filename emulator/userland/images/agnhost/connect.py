@@ -6,6 +6,7 @@ import asyncio
 import errno
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import split_host_port
 from podwire.emulator.userland.images.agnhost.asking import (
     AskError,
     address_of_name,
@@ -13,7 +14,7 @@ from podwire.emulator.userland.images.agnhost.asking import (
     os_reason,
 )
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.go_text import parse_port, split_host_port
+from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
 from podwire.emulator.userland.images.agnhost.datagrams import one_answer
 
 if TYPE_CHECKING:

@@ -7,13 +7,10 @@ import json
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.asking import AskError, address_of_name, ask
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.go_text import (
-    join_host_port,
-    marshal_map,
-    parse_port,
-)
+from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port
 from podwire.emulator.userland.images.agnhost.core.guest_store import GuestStore, GuestStoreError
 from podwire.emulator.userland.images.agnhost.serving import (
     error_response,

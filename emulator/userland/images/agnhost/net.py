@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import split_host_port
 from podwire.emulator.userland.images.agnhost.asking import (
     AskError,
     address_of_name,
@@ -20,7 +21,7 @@ from podwire.emulator.userland.images.agnhost.core.close_wait import (
     shown,
 )
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.go_text import parse_port, split_host_port
+from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
 from podwire.emulator.userland.images.agnhost.serving import (
     error_response,
     fatal,

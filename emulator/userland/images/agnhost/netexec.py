@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.asking import (
     AskError,
     address_of_name,
@@ -14,7 +15,7 @@ from podwire.emulator.userland.images.agnhost.asking import (
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core import netexec as texts
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.go_text import join_host_port, marshal_map
+from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map
 from podwire.emulator.userland.images.agnhost.datagrams import AnswerDatagrams, exchange
 from podwire.emulator.userland.images.agnhost.serving import (
     client_of,

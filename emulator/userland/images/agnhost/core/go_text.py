@@ -31,23 +31,6 @@ def marshal_map(value: Mapping[str, Any]) -> str:
     return marshal(dict(sorted(value.items())))
 
 
-def join_host_port(host: str, port: str) -> str:
-    """``net.JoinHostPort``."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-def split_host_port(address: str) -> tuple[str, str]:
-    """``net.SplitHostPort``; raises ValueError with its text."""
-    host, colon, port = address.rpartition(":")
-    if not colon or address.endswith("]"):
-        raise ValueError(f"address {address}: missing port in address")
-    if host.startswith("[") and host.endswith("]"):
-        return host[1:-1], port
-    if ":" in host:
-        raise ValueError(f"address {address}: too many colons in address")
-    return host, port
-
-
 def parse_port(text: str, network: str) -> int:
     """The number of a port; raises ValueError with the text of Go's resolver."""
     if not text:
