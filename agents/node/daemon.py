@@ -184,7 +184,7 @@ class _Node:
         await self._node_ports.publish(config.published)
         prepare_disk(config)
         config.control_socket.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        await self._control.start_unix(str(config.control_socket))
+        await self._control.listen(str(config.control_socket))
         self._links.read()  # nobody could tell this node of a change until now
         await self._ssh.start(self._network)
 

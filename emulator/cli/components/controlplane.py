@@ -75,7 +75,7 @@ async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) ->
     control = ControlServer({"status": status}, env.log)
     try:
         env.log.info("using etcd at %s", ", ".join(plan.etcd_endpoints))
-        await control.start_unix(str(plan.socket("controlplane")))
+        await control.listen(str(plan.socket("controlplane")))
         await run_controlplane(config, dataclasses.replace(env, on_ready=ready))
     finally:
         await control.close()

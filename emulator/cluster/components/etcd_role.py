@@ -41,7 +41,7 @@ async def run(plan: ClusterPlan, env: RoleEnv) -> None:
 
         control = ControlServer({"status": status}, env.log)
         try:
-            await control.start_unix(str(plan.socket("etcd").with_name(ETCD_SOCKET)))
+            await control.listen(str(plan.socket("etcd").with_name(ETCD_SOCKET)))
             await server.serve()
         finally:
             await control.close()

@@ -139,7 +139,7 @@ class Supervisor:
             self._log,
         )
         try:
-            await server.start_unix(str(self.plan.socket("supervisor")))
+            await server.listen(str(self.plan.socket("supervisor")))
             await self._start.run()
             if not self._stopping.is_set():
                 self._up = True

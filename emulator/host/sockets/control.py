@@ -1,11 +1,11 @@
-"""Control sockets: length-prefixed msgpack frames between the command line and each process.
+"""The control protocol: length-prefixed msgpack frames over a ``ControlTransport``.
 
-Frame: 4-byte big-endian length, then a msgpack map.
-Request ``{"id", "method", "params"}``; answers ``{"id", "result"}`` or ``{"id", "error"}`` (with
-``"usage": True`` for a mistake of the caller); a stream sends ``{"id", "item"}`` any number of
-times before its ``{"id", "result": None}``, and ends early when the caller sends ``{"id", "cancel":
-True}`` or disconnects.  ``{"id", "feed": value}`` reaches a running handler's ``Call.feed`` queue
-(stdin of an exec).  Some methods take the connection over: all that follows is in their own form.
+A frame is a 4-byte big-endian length followed by a msgpack map.  A request is ``{"id", "method",
+"params"}``; a response is ``{"id", "result"}`` or ``{"id", "error"}`` (with ``"usage": True`` for
+invalid input).  A stream sends any number of ``{"id", "item"}`` before ``{"id", "result": None}``,
+and stops early when the caller sends ``{"id", "cancel": True}`` or disconnects.  ``{"id", "feed":
+value}`` goes to the running handler's ``Call.feed`` queue (the stdin of an exec).  Some methods
+take over the connection and continue in another protocol.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ import msgpack
 
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, frame, too_long
 from podwire.emulator.base.errors import PeerError, PodwireError, UsageError
-from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 
-    Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-    Connect = Callable[[], Awaitable[Streams]]
+    from podwire.emulator.host.control.transport import Connector, ControlTransport
+
     Handler = Callable[["Call"], Awaitable[object] | AsyncGenerator[object, None]]
     TakeOver = Callable[["Call", asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
@@ -85,7 +85,7 @@ def _forget(
 
 
 class ControlServer:
-    """Serves named handlers on a unix socket (or, with a token, on TCP)."""
+    """Serves a table of handlers, keyed by method."""
 
     def __init__(
         self,
@@ -97,28 +97,20 @@ class ControlServer:
         self._handlers = dict(handlers)
         self._taking_over = dict(taking_over or {})
         self._log = log
-        self._server: asyncio.Server | None = None
         self._connections: set[asyncio.Task[None]] = set()
-        self._listener: UnixListener | None = None
+        self._stop_listening: Callable[[], None] | None = None
         self._is_closed = False
 
-    async def start_unix(self, path: str) -> None:
-        """Listen at ``path``, which only this user may open.
-
-        Raises UsageError if a running process listens there or the path is too long, and OSError.
-        """
-        self._listener = UnixListener(path, 0o600)
-        self._server = await asyncio.start_unix_server(
-            self.accept, sock=self._listener.socket, backlog=BACKLOG
-        )
+    async def listen(self, address: str, transport: ControlTransport = UNIX_SOCKETS) -> None:
+        """Accept connections; raise UsageError if the address is in use or invalid, or OSError."""
+        self._stop_listening = await transport.listen(address, self.accept)
 
     async def close(self) -> None:
-        """Stop listening, end the running calls, remove the socket file."""
+        """Stop listening and cancel the running calls."""
         self._is_closed = True
-        if self._listener is not None:
-            self._listener.unlink()
-        if self._server is not None:
-            self._server.close()
+        if self._stop_listening is not None:
+            self._stop_listening()
+            self._stop_listening = None
         for task in list(self._connections):
             task.cancel()
         await asyncio.gather(*self._connections, return_exceptions=True)
@@ -202,12 +194,14 @@ class ControlServer:
 
 
 class ControlClient:
-    """One connection to a control socket; calls may overlap."""
+    """One connection to a control server; calls may overlap.
 
-    def __init__(self, path: str, *, connect: Connect | None = None) -> None:
-        """``connect`` opens the connection in place of the unix socket ``path``."""
-        self._path = path
-        self._connect = connect
+    Use it through ``NodeClient`` or ``SupervisorClient``, which have a typed method for each call.
+    """
+
+    def __init__(self, address: str, transport: Connector = UNIX_SOCKETS) -> None:
+        self._address = address
+        self._transport = transport
         self._writer: asyncio.StreamWriter | None = None
         self._reader_task: asyncio.Task[None] | None = None
         self._waiting: dict[int, asyncio.Queue[dict[str, Any] | None]] = {}
@@ -216,18 +210,7 @@ class ControlClient:
         self._last: dict[str, Any] | None = None
 
     async def __aenter__(self) -> ControlClient:
-        if self._connect is not None:
-            reader, self._writer = await self._connect()
-            self._reader_task = asyncio.create_task(self._read(reader), name="control.client")
-            return self
-        try:
-            reader, self._writer = await asyncio.open_unix_connection(self._path)
-        except (FileNotFoundError, ConnectionError):
-            raise UsageError(
-                f"nothing is listening on {self._path}; is the process running? (podwire status)"
-            ) from None
-        except OSError as error:
-            raise UsageError(f"{self._path}: {error.strerror or error}") from None
+        reader, self._writer = await self._transport.connect(self._address)
         self._reader_task = asyncio.create_task(self._read(reader), name="control.client")
         return self
 
@@ -253,7 +236,7 @@ class ControlClient:
                 queue.put_nowait(self._last)
 
     def _send(self, message: Mapping[str, Any]) -> None:
-        assert self._writer is not None, "use 'async with ControlClient(path)'"
+        assert self._writer is not None, "use 'async with ControlClient(address)'"
         self._writer.write(frame(message))
 
     def _open(

@@ -35,7 +35,7 @@ async def test_down_waits_for_who_only_begins_to_start(starting: ClusterDirector
     await asyncio.sleep(0)
     assert starting.is_running()
     server = ControlServer({"down": down}, logging.getLogger("test"))
-    await server.start_unix(str(starting.supervisor_socket))
+    await server.listen(str(starting.supervisor_socket))
     async with asyncio.timeout(60):
         await stopping
     assert not starting.path.exists()

@@ -177,7 +177,7 @@ async def test_a_node_of_another_pod_network_than_the_control_plane_is_refused(
     # Nobody to ask is no reason to stay away.
     await check_network(plan("network: flannel"))
     control = ControlServer({"status": status}, logging.getLogger("podwire"))
-    await control.start_unix(str(plan("").socket("controlplane")))
+    await control.listen(str(plan("").socket("controlplane")))
     try:
         await check_network(plan("network: calico"))
         with pytest.raises(UsageError, match="network is flannel, the control plane's is calico"):

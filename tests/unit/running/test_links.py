@@ -25,7 +25,7 @@ async def test_a_node_that_only_starts_is_told_that_its_link_is_healed(tmp_path:
         seen.append(read_cuts(str(tmp_path)))
 
     server = ControlServer({"read_cuts": read}, logging.getLogger("node-1"))
-    await server.start_unix(str(tmp_path / "node-1.sock"))
+    await server.listen(str(tmp_path / "node-1.sock"))
     node = {"name": "node-1", "ready": False, "fault": "", "control": str(tmp_path / "node-1.sock")}
     status = {"directory": str(tmp_path), "nodes": [node]}
     cut = Cut(("node-1",), ())

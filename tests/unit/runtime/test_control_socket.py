@@ -60,7 +60,7 @@ class Endless:
 async def socket_path(tmp_path: Path) -> AsyncIterator[str]:
     path = str(tmp_path / "role.sock")
     server = ControlServer({"add": add, "count": count, "echo": echo}, LOG)
-    await server.start_unix(path)
+    await server.listen(path)
     yield path
     await server.close()
     assert not (tmp_path / "role.sock").exists()
@@ -110,7 +110,7 @@ async def test_a_stream_gets_the_callers_input(socket_path: str) -> None:
 async def test_a_caller_that_stops_reading_cancels_the_stream(tmp_path: Path) -> None:
     endless = Endless()
     server = ControlServer({"endless": endless.run}, LOG)
-    await server.start_unix(str(tmp_path / "s"))
+    await server.listen(str(tmp_path / "s"))
     async with ControlClient(str(tmp_path / "s")) as client:
         stream = client.stream("endless")
         assert await anext(stream) == b"x"
@@ -122,7 +122,7 @@ async def test_a_caller_that_stops_reading_cancels_the_stream(tmp_path: Path) ->
 
 async def test_calls_fail_when_the_server_has_ended(tmp_path: Path) -> None:
     server = ControlServer({"add": add}, LOG)
-    await server.start_unix(str(tmp_path / "s"))
+    await server.listen(str(tmp_path / "s"))
     async with ControlClient(str(tmp_path / "s")) as client:
         assert await client.call("add", a=1, b=1) == 2
         await server.close()
@@ -141,7 +141,7 @@ async def test_messages_that_are_too_long_are_told_and_end_only_their_call(tmp_p
         yield bytes(MAX_FRAME_BYTES)
 
     server = ControlServer({"much": much, "pieces": pieces}, LOG)
-    await server.start_unix(str(tmp_path / "s"))
+    await server.listen(str(tmp_path / "s"))
     async with ControlClient(str(tmp_path / "s")) as client:
         with pytest.raises(ControlError, match=r"of 167\d+ bytes is too long .* 16777216\)"):
             await client.call("much", size=MAX_FRAME_BYTES)
@@ -194,7 +194,7 @@ async def test_unread_input_ends_the_connection_instead_of_being_lost(
             yield number
 
     server = ControlServer({"deaf": deaf}, LOG)
-    await server.start_unix(str(tmp_path / "s"))
+    await server.listen(str(tmp_path / "s"))
     async with ControlClient(str(tmp_path / "s")) as client:
         stream = client.stream("deaf", feed=pieces())
         assert await anext(stream) == "ready"

@@ -89,7 +89,7 @@ class Host:
             {}, logging.getLogger("host"), taking_over={"use_socket": use_socket}
         )
         path = str(folder / format_ip(self.ip))
-        await server.start_unix(path)
+        await server.listen(path)
 
         async def find() -> str:
             return path

@@ -45,7 +45,7 @@ async def log_in(
     """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
     session = _Session(ctx, host, port)
     try:
-        async with ControlClient(f"{host}:{port}", connect=session.connect) as client:
+        async with ControlClient(f"{host}:{port}", session) as client:
             status = await session.run(client, command)
     except socket.gaierror:
         ctx.err(f"ssh: Could not resolve hostname {host}: Name or service not known\n")
@@ -73,7 +73,7 @@ class _Session:
         # An interrupt was sent, and nothing has come since.
         self._is_silent = False
 
-    async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def connect(self, address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open the connection, and exchange the lines that SSH begins with."""
         network = self._ctx.network
         reader, writer = await network.open_connection(self._host, self._port)

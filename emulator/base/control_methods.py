@@ -1,0 +1,60 @@
+"""The methods of the control channel; a member's name in lower case is its name on the wire.
+
+Servers key their handler tables with these, and ``emulator/host/control`` has a typed client method
+of the same name for each.  Released names and parameters must stay compatible.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum, auto
+
+
+class NodeMethod(StrEnum):
+    """Methods that a node serves."""
+
+    STATUS = auto()
+    EXEC = auto()
+    CAPTURE = auto()
+    NETNS = auto()
+    ROUTES_TO = auto()
+    PROBE_PLAN = auto()
+    TRACE_ARM = auto()
+    PROBE = auto()
+    TRACE_COLLECT = auto()
+    REACHES = auto()
+    UNTIL_APPLIED = auto()
+    ALL_ARE_THERE = auto()
+    UNTIL_CONNECTED = auto()
+    KNOW_NODES = auto()
+    FORGET_NODE = auto()
+    GIVE_BACK = auto()
+    READ_CUTS = auto()
+    CRASH = auto()
+    RESET_CONNECTIONS = auto()
+
+
+class NodeUpgrade(StrEnum):
+    """Methods of a node that take over the connection and continue in another protocol."""
+
+    JOIN = auto()
+    USE_SOCKET = auto()
+
+
+class SupervisorMethod(StrEnum):
+    """Methods that a cluster's supervisor serves."""
+
+    STATUS = auto()
+    DOWN = auto()
+    STOP = auto()
+    RESTART = auto()
+    ADD_NODE = auto()
+    REMOVE_NODE = auto()
+    LAPTOP = auto()
+    FAIL = auto()
+    HEAL = auto()
+
+
+class ServerMethod(StrEnum):
+    """Methods that the embedded etcd and a separately started control plane serve."""
+
+    STATUS = auto()

@@ -1,0 +1,146 @@
+"""The typed client of a node's control methods."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from podwire.emulator.base.control_methods import NodeMethod
+from podwire.emulator.host.control.client import TypedClient
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+
+    from podwire.emulator.host.control.node_messages import (
+        CaptureChunk,
+        ExecInput,
+        ExecOutput,
+        Namespace,
+        NodeAddress,
+        NodeStatus,
+        PlannedProbe,
+        ProbeOutcome,
+        Step,
+    )
+
+
+class NodeClient(TypedClient):
+    """A connection to a node, with one method for each ``NodeMethod``."""
+
+    async def status(self) -> NodeStatus:
+        """Return the node's status."""
+        return cast("NodeStatus", await self._call(NodeMethod.STATUS))
+
+    def exec(
+        self,
+        argv: Sequence[str],
+        feed: AsyncIterator[ExecInput] | None = None,
+        *,
+        style: str = "",
+        prompts: bool = False,
+        edits: bool = False,
+        key: str = "",
+    ) -> AsyncGenerator[ExecOutput, None]:
+        """Run a command in the root namespace; closing the generator cancels it.
+
+        ``style`` names the era whose output formats are used; the default is the cluster's.  With
+        ``prompts`` and ``edits`` the caller handles shell prompts and editors.  Only the node's
+        sshd checks ``key``.
+        """
+        return self._stream(
+            NodeMethod.EXEC,
+            feed=feed,
+            argv=list(argv),
+            style=style,
+            prompts=prompts,
+            edits=edits,
+            key=key,
+        )
+
+    # Captures and traces
+
+    def capture(
+        self, netns: str, device: str, count: int = 0, stop: AsyncIterator[object] | None = None
+    ) -> AsyncGenerator[CaptureChunk, None]:
+        """Capture ``count`` frames (0: no limit) of a device; ``netns`` "" is the root namespace.
+
+        When ``stop`` yields anything, the remaining frames are sent and the stream ends.
+        """
+        return self._stream(NodeMethod.CAPTURE, feed=stop, netns=netns, device=device, count=count)
+
+    async def netns(self) -> list[Namespace]:
+        """Return the network namespaces, the root namespace first."""
+        return cast("list[Namespace]", await self._call(NodeMethod.NETNS))
+
+    async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
+        """Return the prefixes of the routes that match each address, most specific first."""
+        routes = await self._call(NodeMethod.ROUTES_TO, addresses=addresses)
+        return cast("dict[str, list[str]]", routes)
+
+    async def probe_plan(self, src: str, dst: str, port: int, udp: bool = False) -> PlannedProbe:
+        """Prepare a probe from one of the node's addresses; port 0 means a ping."""
+        probe = await self._call(NodeMethod.PROBE_PLAN, src=src, dst=dst, port=port, udp=udp)
+        return cast("PlannedProbe", probe)
+
+    async def trace_arm(self, probe: PlannedProbe) -> None:
+        """Start recording the steps of a probe on this node."""
+        await self._call(NodeMethod.TRACE_ARM, probe=probe)
+
+    async def probe(self, probe: PlannedProbe, timeout_s: float) -> ProbeOutcome:
+        """Send a probe that this node has prepared, and wait for the response."""
+        outcome = await self._call(NodeMethod.PROBE, probe=probe, timeout_s=float(timeout_s))
+        return cast("ProbeOutcome", outcome)
+
+    async def trace_collect(self) -> list[Step]:
+        """Stop recording, and return the steps since ``trace_arm``."""
+        return cast("list[Step]", await self._call(NodeMethod.TRACE_COLLECT))
+
+    # Convergence
+
+    async def reaches(self, node: str) -> bool | None:
+        """Return whether packets to another node's pods are sent; None if the routes decide it."""
+        return cast("bool | None", await self._call(NodeMethod.REACHES, node=node))
+
+    async def until_applied(self, resource_version: int, service_version: int = 0) -> float:
+        """Wait for the rules of Services and EndpointSlices up to these resource versions.
+
+        ``service_version`` is for Services alone, and also waits for their DNS names.  Returns the
+        monotonic time at which the newest rules were applied.
+        """
+        versions = {"resource_version": resource_version, "service_version": service_version}
+        return cast("float", await self._call(NodeMethod.UNTIL_APPLIED, **versions))
+
+    # Membership
+
+    async def all_are_there(self) -> bool:
+        """Release the startup barrier; return True if ``until_connected`` must follow."""
+        return bool(await self._call(NodeMethod.ALL_ARE_THERE))
+
+    async def until_connected(self) -> None:
+        """Wait until the pod network has connected to its peers."""
+        await self._call(NodeMethod.UNTIL_CONNECTED)
+
+    async def know_nodes(self, nodes: Sequence[NodeAddress]) -> None:
+        """Give a machine outside the cluster the names and addresses of the nodes."""
+        await self._call(NodeMethod.KNOW_NODES, nodes=list(nodes))
+
+    async def forget_node(self, node: NodeAddress) -> None:
+        """Report that another node was removed, so its host address may be reused."""
+        await self._call(NodeMethod.FORGET_NODE, node=node)
+
+    async def give_back(self) -> None:
+        """Release what the node owns in the pod network, before it is removed."""
+        await self._call(NodeMethod.GIVE_BACK)
+
+    # Faults
+
+    async def read_cuts(self) -> None:
+        """Apply the cluster's stored link faults."""
+        await self._call(NodeMethod.READ_CUTS)
+
+    async def crash(self) -> None:
+        """Reset the node's connections and kill its process; raises ControlError on success."""
+        await self._call(NodeMethod.CRASH)
+
+    async def reset_connections(self, ip: int, died_at: float) -> None:
+        """Reset the TCP connections to a node that died at this monotonic time."""
+        await self._call(NodeMethod.RESET_CONNECTIONS, ip=ip, died_at=float(died_at))

@@ -1,0 +1,123 @@
+"""The parameters and results of a node's control methods, as they are on the wire."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, TypedDict
+
+
+class NodeStatus(TypedDict):
+    """What a node reports about itself; its pod network may add fields (``node_status``)."""
+
+    name: str
+    ip: str
+    underlay: str
+    vxlan_port: int
+    carrier_port: int
+    kubelet_port: int
+    etcd_endpoints: list[str]
+    network: str
+    pid: int
+    ready: bool
+    # The daemons that are not ready yet.
+    waiting_for: list[str]
+    counters: dict[str, int | str]
+    drops: dict[str, int]
+    peers: list[str]
+    faults: list[str]
+    dns_service: str
+    external_services: list[dict[str, object]]
+    network_status: dict[str, object]
+
+
+class NodeAddress(NamedTuple):
+    """A node's emulated address, and the host address and ports that carry its packets."""
+
+    name: str
+    ip: int
+    host: str
+    vxlan_port: int
+    carrier_port: int
+
+
+class Namespace(TypedDict):
+    """A network namespace."""
+
+    name: str
+    addresses: list[str]
+    devices: list[str]
+
+
+class ExecInput(TypedDict, total=False):
+    """One message to a running command; exactly one key is set."""
+
+    # Empty bytes close the input.
+    stdin: bytes
+    # Only "INT".
+    signal: str
+    # The response to ``edit``: the saved text, or None.
+    edited: bytes | None
+
+
+class ExecOutput(TypedDict, total=False):
+    """One message from a running command; ``fd``, ``taken``, ``prompt``, ``edit`` or ``exit``."""
+
+    # Output on descriptor 1 or 2.
+    fd: int
+    data: bytes
+    # The command has read a chunk of input of this length.
+    taken: int
+    # A shell waits for a line.
+    prompt: str
+    # The name of a file to open in the editor ``program``; ``data`` is its text, or None if new.
+    edit: str
+    program: str
+    exit: int
+
+
+class _CaptureChunk(TypedDict):
+    data: bytes
+    packets: int
+    # The total of frames that were lost because the caller was slow.
+    dropped: int
+
+
+class CaptureChunk(_CaptureChunk, total=False):
+    """A part of a pcapng file."""
+
+    # In the first chunk: a description of the interface.
+    listening: str
+    # The device was removed; no chunk follows.
+    gone: bool
+
+
+class PlannedProbe(TypedDict):
+    """A packet to trace, with the random identifiers by which all nodes recognize it."""
+
+    kind: str
+    src: str
+    dst: str
+    port: int
+    number: int
+    ident: int
+    token: bytes
+    description: str
+
+
+class ProbeOutcome(TypedDict):
+    """The result of a probe; an ICMP error or a RST counts as ``answered``."""
+
+    ok: bool
+    text: str
+    answered: bool
+
+
+class Step(TypedDict):
+    """One event of a traced packet; see ``TraceStep``."""
+
+    at: float
+    node: str
+    netns: str
+    stage: str
+    detail: str
+    packet: str
+    ttl: int

@@ -1,0 +1,60 @@
+"""The typed client of a supervisor's control methods."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, cast
+
+from podwire.emulator.base.control_methods import SupervisorMethod
+from podwire.emulator.host.control.client import TypedClient
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+
+class SupervisorClient(TypedClient):
+    """A connection to a cluster's supervisor, with one method for each ``SupervisorMethod``."""
+
+    async def status(self) -> dict[str, Any]:
+        """Return the document that ``podwire status -o json`` prints."""
+        return cast("dict[str, Any]", await self._call(SupervisorMethod.STATUS))
+
+    async def down(self) -> None:
+        """Begin to stop the cluster and to delete its state."""
+        await self._call(SupervisorMethod.DOWN)
+
+    async def stop(self) -> None:
+        """Begin to stop the cluster, keeping its state."""
+        await self._call(SupervisorMethod.STOP)
+
+    async def restart(self, role: str) -> int:
+        """Kill a component's process, which is then restarted; return the old PID."""
+        return cast("int", await self._call(SupervisorMethod.RESTART, role=role))
+
+    # Membership
+
+    async def add_node(self, node: str, ip: str, following: Sequence[str] = ()) -> str:
+        """Start a node and return its name when it is ready; an empty name or address is chosen.
+
+        ``following`` names the nodes to be added next: if one would be rejected, none is added.
+        """
+        name = await self._call(SupervisorMethod.ADD_NODE, node=node, ip=ip, following=[*following])
+        return cast("str", name)
+
+    async def remove_node(self, node: str, volumes: Sequence[str] = ()) -> str | None:
+        """Stop a node, and delete its files and these volumes; return a warning or None."""
+        warning = await self._call(SupervisorMethod.REMOVE_NODE, node=node, volumes=[*volumes])
+        return cast("str | None", warning)
+
+    async def laptop(self) -> str:
+        """Start the laptop unless it is running, and return its control address."""
+        return cast("str", await self._call(SupervisorMethod.LAPTOP))
+
+    # Faults
+
+    async def fail(self, role: str, fault: str, delay_s: float = 0.0) -> None:
+        """Inject a fault into a component's process until ``heal``."""
+        await self._call(SupervisorMethod.FAIL, role=role, fault=fault, delay_s=float(delay_s))
+
+    async def heal(self, role: str, healing: Sequence[str] = ()) -> None:
+        """Clear a component's fault and wait until it is ready; ``healing`` are healed with it."""
+        await self._call(SupervisorMethod.HEAL, role=role, healing=[*healing])
