@@ -1,9 +1,6 @@
 """One node: an emulated kernel on real sockets, and the daemons of a Kubernetes node on it.
 
-It serves ``status``, ``exec``, ``use_socket``, ``join``, ``read_cuts``, ``crash``,
-``reset_connections``, ``give_back``, ``reaches``, ``until_applied``, ``all_are_there``,
-``until_connected``, ``capture``, ``netns``, ``probe_plan``, ``trace_arm``, ``probe`` and
-``trace_collect`` on its control socket.
+It serves the ``NodeMethod``s on its control socket.
 """
 
 from __future__ import annotations
@@ -43,6 +40,7 @@ from podwire.agents.node.segment import Segment
 from podwire.agents.node.ssh_server import SshServer
 from podwire.agents.node.underlay_map import UnderlayEntry, UnderlayMap
 from podwire.agents.pod_network import LEAVE_S, Machine
+from podwire.emulator.base.control_methods import NodeMethod, NodeUpgrade
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.host.sockets.control import ControlServer
@@ -137,22 +135,22 @@ class _Node:
         observer = Observer(self._kernel, env)
         self._control = ControlServer(
             {
-                "status": self._status,
-                "exec": commands.exec,
-                "read_cuts": self._read_cuts,
-                "crash": self._crash,
-                "reset_connections": self._reset_connections,
-                "give_back": self._give_back,
-                "reaches": self._reaches,
-                "know_nodes": self._know_nodes,
-                "forget_node": self._forget_node,
-                "until_applied": self._until_applied,
-                "all_are_there": self._all_are_there,
-                "until_connected": self._until_connected,
+                NodeMethod.STATUS: self._status,
+                NodeMethod.EXEC: commands.exec,
+                NodeMethod.READ_CUTS: self._read_cuts,
+                NodeMethod.CRASH: self._crash,
+                NodeMethod.RESET_CONNECTIONS: self._reset_connections,
+                NodeMethod.GIVE_BACK: self._give_back,
+                NodeMethod.REACHES: self._reaches,
+                NodeMethod.KNOW_NODES: self._know_nodes,
+                NodeMethod.FORGET_NODE: self._forget_node,
+                NodeMethod.UNTIL_APPLIED: self._until_applied,
+                NodeMethod.ALL_ARE_THERE: self._all_are_there,
+                NodeMethod.UNTIL_CONNECTED: self._until_connected,
                 **observer.handlers(),
             },
             env.log,
-            taking_over={"use_socket": self._use_socket, "join": self._join},
+            taking_over={NodeUpgrade.USE_SOCKET: self._use_socket, NodeUpgrade.JOIN: self._join},
         )
         self._routes = RouteNotices(root.main, env)
         self._not_ready = set(DAEMONS if config.has_kubelet else ())

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.node import probes
 from podwire.agents.node.probes import Probe
+from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.wire import pcapng
@@ -41,13 +42,13 @@ class Observer:
     def handlers(self) -> dict[str, Handler]:
         """Return the handlers by method, for the control server."""
         return {
-            "capture": self.capture,
-            "netns": self.netns,
-            "routes_to": self.routes_to,
-            "probe_plan": self.probe_plan,
-            "trace_arm": self.trace_arm,
-            "probe": self.probe,
-            "trace_collect": self.trace_collect,
+            NodeMethod.CAPTURE: self.capture,
+            NodeMethod.NETNS: self.netns,
+            NodeMethod.ROUTES_TO: self.routes_to,
+            NodeMethod.PROBE_PLAN: self.probe_plan,
+            NodeMethod.TRACE_ARM: self.trace_arm,
+            NodeMethod.PROBE: self.probe,
+            NodeMethod.TRACE_COLLECT: self.trace_collect,
         }
 
     async def capture(self, call: Call) -> AsyncGenerator[object, None]:

@@ -12,6 +12,7 @@ import hashlib
 import hmac
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.userland.shell.commands.net.ssh import BANNER, PORT
@@ -37,7 +38,7 @@ class SshServer:
     def __init__(self, commands: NodeCommands, secret: str, log: logging.Logger) -> None:
         self._commands = commands
         self._key = key_of(secret)
-        self._control = ControlServer({"exec": self._exec}, log)
+        self._control = ControlServer({NodeMethod.EXEC: self._exec}, log)
         self._server: asyncio.AbstractServer | None = None
 
     async def start(self, network: StackNetwork) -> None:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgpack
 
+from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.cluster_file import ROLES
 from podwire.emulator.cluster.state.resuming import End
@@ -128,12 +129,12 @@ class Supervisor:
         loop.add_reader(self._channel, self._read)
         server = ControlServer(
             {
-                "status": self._serve_status,
-                "down": self._serve_down,
-                "stop": self._serve_stop,
-                "restart": self._serve_restart,
-                "fail": self._serve_fail,
-                "heal": self._serve_heal,
+                SupervisorMethod.STATUS: self._serve_status,
+                SupervisorMethod.DOWN: self._serve_down,
+                SupervisorMethod.STOP: self._serve_stop,
+                SupervisorMethod.RESTART: self._serve_restart,
+                SupervisorMethod.FAIL: self._serve_fail,
+                SupervisorMethod.HEAL: self._serve_heal,
                 **Joining(self, self._log).handlers,
             },
             self._log,

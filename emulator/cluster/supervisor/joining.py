@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, laptop_fields
@@ -40,9 +41,9 @@ class Joining:
         # The certificate was issued for the nodes that the cluster started with.
         self._certified = frozenset(kubelet_hosts(supervisor.plan))
         self.handlers: dict[str, Handler] = {
-            "add_node": self._add_node,
-            "remove_node": self._remove_node,
-            "laptop": self._start_laptop,
+            SupervisorMethod.ADD_NODE: self._add_node,
+            SupervisorMethod.REMOVE_NODE: self._remove_node,
+            SupervisorMethod.LAPTOP: self._start_laptop,
         }
 
     def _check_up(self) -> None:
