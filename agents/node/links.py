@@ -14,8 +14,8 @@ from podwire.agents.node.program_faults import ProgramFaults
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
-from podwire.emulator.net.stack.devices.cables import Cables
-from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.pod_impairments import Cables
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.faults import Impairment
+from podwire.emulator.net.stack.devices.link_impairments import Wire
 from podwire.emulator.net.stack.devices.underlay import Whole
-from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.wire import ipv4

@@ -15,7 +15,7 @@ from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.sim.segment import Segment
 from podwire.emulator.net.sim.world import World, simulate
-from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.devices.link_impairments import Wire
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import bgp, speaker_config
 

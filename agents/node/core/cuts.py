@@ -13,7 +13,7 @@ from podwire.emulator.net.faults import Impairment
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from podwire.emulator.net.stack.devices.cables import PodFaults
+    from podwire.emulator.net.stack.devices.pod_impairments import PodFaults
 
 # The name of all that is no machine of the cluster: programs on the host, the Internet.
 ELSEWHERE: Final = ""
@@ -148,7 +148,7 @@ def impairment_between(cuts: Iterable[Cut], source: str, target: str) -> Impairm
 def pod_faults(cuts: Iterable[Cut]) -> PodFaults:
     """What follows from cuts between pods, by their addresses."""
     # Tools that cut links do not need the packet path behind it.
-    from podwire.emulator.net.stack.devices.cables import PodFaults
+    from podwire.emulator.net.stack.devices.pod_impairments import PodFaults
 
     faults = PodFaults({}, {}, {})
     for cut in cuts:

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.capture import Sink
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.devices.cables import Cables
+    from podwire.emulator.net.stack.devices.pod_impairments import Cables
     from podwire.emulator.net.stack.skb import Skb
 
 # Namespaces of a node: kubelet's limit is 110 pods.

@@ -30,9 +30,9 @@ from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.net.stack.devices.cables import Cables
+from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.pod_impairments import Cables
 from podwire.emulator.net.stack.devices.underlay import Underlay
-from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines
 from podwire.emulator.testing.capturing import capture

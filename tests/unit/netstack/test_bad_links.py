@@ -10,9 +10,9 @@ import pytest
 from podwire.agents.node.core.cuts import Cut, impairment_between, pod_faults
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.cables import Cables
 from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedLink
-from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.pod_impairments import Cables
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.sock.ping import ECHO_REPLY
 from podwire.emulator.net.stack.sock.tcp import Endpoint

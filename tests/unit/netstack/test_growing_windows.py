@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.devices.link_impairments import Wire
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_receive import MAX_RECEIVE_BUFFER, RECEIVE_BUFFER
 from tests.support.joined_kernels import Segment

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, parse_ip
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.wire import Wire
+from podwire.emulator.net.stack.devices.link_impairments import Wire
 from podwire.emulator.net.stack.ip.neigh import MAX_QUEUE
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.records import NeighState

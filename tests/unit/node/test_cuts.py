@@ -16,8 +16,8 @@ from podwire.agents.node.core.cuts import (
 )
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import Impairment
+from podwire.emulator.net.stack.devices.link_impairments import Wire
 from podwire.emulator.net.stack.devices.underlay import Egress
-from podwire.emulator.net.stack.devices.wire import Wire
 from podwire.emulator.net.stack.packet import Drop, DropReason
 
 MACHINES = ("a", "b", "c", "d", ELSEWHERE)

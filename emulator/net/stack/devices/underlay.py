@@ -32,7 +32,7 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.net.stack.devices.wire import Wire
+    from podwire.emulator.net.stack.devices.link_impairments import Wire
     from podwire.emulator.net.stack.netns import NetNs
 
 # Batches waiting for the driver, which takes them in every iteration of its loop; Linux's
