@@ -32,7 +32,13 @@ COMPILED: Final = (
 # Among those: text, and errors.py, for mypyc derives no class from OSError.
 LEFT_OUT: Final = ("__init__.py", "command.py", "render.py", "errors.py")
 # All that they import; mypy need not read the rest.
-READ: Final = ("base/errors.py", "net/addr.py", "net/wire/*.py", "net/stack/**/*.py")
+READ: Final = (
+    "base/errors.py",
+    "net/addr.py",
+    "net/faults.py",
+    "net/wire/*.py",
+    "net/stack/**/*.py",
+)
 SETUP: Final = """
 import sys
 from mypyc.build import mypycify

@@ -14,8 +14,8 @@ from podwire.agents.node.program_faults import ProgramFaults
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
-from podwire.emulator.net.stack.devices.link_impairments import Wire
-from podwire.emulator.net.stack.devices.pod_impairments import Cables
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -126,7 +126,7 @@ class Links:
         if cuts != self._pod_cuts:
             self._pod_cuts = cuts
             kernel = self._eth0.ns.kernel
-            kernel.cables = Cables(kernel, pod_faults(cuts)) if cuts else None
+            kernel.pod_impairments = PodImpairments(kernel, pod_faults(cuts)) if cuts else None
             kernel.invalidate_flows()
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
@@ -146,9 +146,9 @@ class Links:
     def _apply(self) -> None:
         cuts, own, machines = self._cuts, self._own, self._machines
         if not cuts:
-            self._eth0.wire = self._outside.device.wire = None
+            self._eth0.impairments = self._outside.device.impairments = None
             return
-        self._eth0.wire = Wire(
+        self._eth0.impairments = LinkImpairments(
             {ip: impairment_between(cuts, own, name) for ip, name in machines.items()},
             impairment_between(cuts, own, ELSEWHERE),
             self._env.rng,
@@ -156,7 +156,7 @@ class Links:
             answers={ip: impairment_between(cuts, name, own) for ip, name in machines.items()},
         )
         # Packets of other nodes get lost there; here, those of machines without a kernel.
-        self._outside.device.wire = Wire(
+        self._outside.device.impairments = LinkImpairments(
             {ip: impairment_between(cuts, name, own) for ip, name in machines.items()},
             impairment_between(cuts, ELSEWHERE, own),
             self._env.rng,

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.underlay import Whole
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.packet import DropReason
@@ -129,7 +129,7 @@ def test_nothing_is_whole_while_a_fault_corrupts_packets(way: str) -> None:
     world = World(way, whole=True)
     net = world.net
     fault = Impairment(corrupt=10)
-    net.kernels[0].root.device("eth0").wire = Wire({}, fault, random.Random(1))
+    net.kernels[0].root.device("eth0").impairments = LinkImpairments({}, fault, random.Random(1))
     world.ends[0].send(DATA)
     got = b""
     for _ in range(100):

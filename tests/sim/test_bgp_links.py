@@ -15,7 +15,7 @@ from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.sim.segment import Segment
 from podwire.emulator.net.sim.world import World, simulate
-from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import bgp, speaker_config
 
@@ -63,10 +63,10 @@ class Node:
 
     def lose_all(self) -> None:
         """Cut the wire in the direction from this node."""
-        self.eth0.wire = Wire({}, Impairment(100, "cut"), random.Random(0))
+        self.eth0.impairments = LinkImpairments({}, Impairment(100, "cut"), random.Random(0))
 
     def heal(self) -> None:
-        self.eth0.wire = None
+        self.eth0.impairments = None
 
 
 async def meshed(world: World) -> tuple[Node, Node]:

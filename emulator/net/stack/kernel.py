@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.capture import Sink
     from podwire.emulator.net.stack.devices.base import Device
-    from podwire.emulator.net.stack.devices.pod_impairments import Cables
+    from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
     from podwire.emulator.net.stack.skb import Skb
 
 # Namespaces of a node: kubelet's limit is 110 pods.
@@ -76,7 +76,7 @@ class Kernel:
         self.on_next_change: list[Callable[[], None]] = []
         self.tracer: TraceBuffer | None = None
         # None while the cables to all pods are whole.
-        self.cables: Cables | None = None
+        self.pod_impairments: PodImpairments | None = None
         self._namespaces: dict[str, NetNs] = {}
         self._backlog: deque[tuple[Device, Skb]] = deque()
         self._depth = 0

@@ -30,8 +30,8 @@ from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.net.stack.devices.link_impairments import Wire
-from podwire.emulator.net.stack.devices.pod_impairments import Cables
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines
@@ -270,10 +270,14 @@ class Simulated(Machines):
                 ip: impairment_between(between_machines, name, other)
                 for other, (ip, _) in machines.items()
             }
-            eth0.wire = (
-                Wire(links, None, cluster.world.rng("wire", name)) if between_machines else None
+            eth0.impairments = (
+                LinkImpairments(links, None, cluster.world.rng("wire", name))
+                if between_machines
+                else None
             )
-            kernel.cables = Cables(kernel, pod_faults(between_pods)) if between_pods else None
+            kernel.pod_impairments = (
+                PodImpairments(kernel, pod_faults(between_pods)) if between_pods else None
+            )
             kernel.invalidate_flows()
         for node in cluster.nodes:
             node.break_links(

@@ -11,8 +11,8 @@ from podwire.agents.node.core.cuts import Cut, impairment_between, pod_faults
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedLink
-from podwire.emulator.net.stack.devices.link_impairments import Wire
-from podwire.emulator.net.stack.devices.pod_impairments import Cables
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.sock.ping import ECHO_REPLY
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -37,7 +37,7 @@ class Pods:
 
     def fail(self, *cuts: Cut) -> None:
         for kernel in self.segment.kernels:
-            kernel.cables = Cables(kernel, pod_faults(cuts)) if cuts else None
+            kernel.pod_impairments = PodImpairments(kernel, pod_faults(cuts)) if cuts else None
             kernel.invalidate_flows()
 
     def reaches(self, ns: NetNs, address: str) -> bool:
@@ -144,7 +144,9 @@ def test_a_link_between_nodes_can_be_slow(pods: Pods) -> None:
     slow = Cut(("one",), ("two",), loss=0, delay_s=0.05)
     impairment = impairment_between([slow], "one", "two")
     for kernel, other in zip(pods.segment.kernels, nodes[::-1], strict=True):
-        kernel.root.device("eth0").wire = Wire({other: impairment}, None, random.Random(0))
+        kernel.root.device("eth0").impairments = LinkImpairments(
+            {other: impairment}, None, random.Random(0)
+        )
     assert 0.1 <= pods.round_trip(pods.a, B) < 0.11
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_receive import MAX_RECEIVE_BUFFER, RECEIVE_BUFFER
 from tests.support.joined_kernels import Segment
@@ -16,7 +16,7 @@ DELAY_S = 0.05
 def stream(*, reads: bool) -> tuple[int, int]:
     """The most that was read in one round trip, and the receiver's buffer in the end."""
     net = Segment()
-    net.kernels[0].root.device("eth0").wire = Wire(
+    net.kernels[0].root.device("eth0").impairments = LinkImpairments(
         {}, Impairment(delay_s=DELAY_S), random.Random(1)
     )
     listener = net.kernels[1].root.sockets.tcp_listen(0, 80)

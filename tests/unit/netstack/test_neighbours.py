@@ -8,7 +8,7 @@ import pytest
 
 from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, parse_ip
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.ip.neigh import MAX_QUEUE
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.records import NeighState
@@ -170,12 +170,14 @@ def test_nobody_answers_arp_over_a_cut_wire(direction: str) -> None:
     assert net.ping(root, address).icmp_type == 0
     cut = {other: Impairment(100, "node-0 ↔ node-1 is cut")}
     losses, answers = (cut, {}) if direction == "there" else ({}, cut)
-    root.device("eth0").wire = Wire(losses, None, random.Random(0), answers=answers)
+    root.device("eth0").impairments = LinkImpairments(
+        losses, None, random.Random(0), answers=answers
+    )
     root.neigh_del("eth0", other)
     answer = net.ping(root, address)
     # Host unreachable, from the node itself.
     assert (answer.icmp_type, answer.code, answer.source) == (3, 1, net.node_ip(0))
     assert state_of(root, address) is NeighState.FAILED
     assert root.drops[DropReason.LINK_BROKEN].packets >= 3
-    root.device("eth0").wire = None
+    root.device("eth0").impairments = None
     assert net.ping(root, address).icmp_type == 0

@@ -16,7 +16,7 @@ from podwire.agents.node.core.cuts import (
 )
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.stack.devices.link_impairments import Wire
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.underlay import Egress
 from podwire.emulator.net.stack.packet import Drop, DropReason
 
@@ -80,7 +80,9 @@ def packet(source: int, target: int) -> bytes:
 def test_behind_the_gateway_the_header_tells_which_machine_a_packet_is_for() -> None:
     gateway, server, node = 1, 2, 3
     cut = Impairment(100, "cut")
-    wire = Wire({server: cut, node: None}, None, random.Random(0), gateway=(gateway, server))
+    wire = LinkImpairments(
+        {server: cut, node: None}, None, random.Random(0), gateway=(gateway, server)
+    )
     for neighbour in (gateway, server):
         lost = Egress(neighbour, "carrier", packet(9, server), 0)
         assert wire.carry(lost, 0.0) == Drop(DropReason.LINK_BROKEN, "cut")
@@ -89,7 +91,7 @@ def test_behind_the_gateway_the_header_tells_which_machine_a_packet_is_for() -> 
     # A pod's packet, which is sent to its node as it is.
     whole = Egress(node, "carrier", packet(9, server), 0)
     assert wire.carry(whole, 0.0) == [(0.0, whole)]
-    back = Wire({server: cut}, None, random.Random(0), incoming=True)
+    back = LinkImpairments({server: cut}, None, random.Random(0), incoming=True)
     assert back.carry(Egress(9, "carrier", packet(server, 9), 0), 0.0) == Drop(
         DropReason.LINK_BROKEN, "cut"
     )
@@ -97,7 +99,7 @@ def test_behind_the_gateway_the_header_tells_which_machine_a_packet_is_for() -> 
 
 
 def test_packets_of_a_batch_get_lost_one_by_one() -> None:
-    wire = Wire({3: Impairment(30, "bad")}, None, random.Random(0))
+    wire = LinkImpairments({3: Impairment(30, "bad")}, None, random.Random(0))
     numbers = b"".join(number.to_bytes(2, "big") for number in range(1000))
     arriving = wire.carry(Egress(3, "vxlan", numbers, 2), 0.0)
     assert isinstance(arriving, list)

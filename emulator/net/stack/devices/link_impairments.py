@@ -18,7 +18,7 @@ _SOURCE: Final = 12
 _DESTINATION: Final = 16
 
 
-class Wire:
+class LinkImpairments:
     """Treats packets by the address of the machine at the other end."""
 
     def __init__(

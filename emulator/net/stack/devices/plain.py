@@ -92,7 +92,7 @@ class Veth(Device):
         peer = self.peer
         if peer is None or not peer.up or peer.master is not None or self.taps or peer.taps:
             return False
-        if self.ns.kernel.cables is not None or not peer.ns.arp.ignores(peer, skb):
+        if self.ns.kernel.pod_impairments is not None or not peer.ns.arp.ignores(peer, skb):
             return False
         length = skb.length
         self.tx.packets += 1
@@ -118,8 +118,8 @@ class Veth(Device):
         kernel = self.ns.kernel
         if peer.ns is not self.ns:
             skb.mark = 0
-            if kernel.cables is not None:
-                return kernel.cables.carry(self, peer, skb)
+            if kernel.pod_impairments is not None:
+                return kernel.pod_impairments.carry(self, peer, skb)
         kernel.backlog(peer, skb)
         return None
 

@@ -35,7 +35,7 @@ class PodFaults(NamedTuple):
     into: MutableMapping[int, Impairment]
 
 
-class Cables:
+class PodImpairments:
     """The cables of one node's pods."""
 
     def __init__(self, kernel: Kernel, faults: PodFaults) -> None:

@@ -32,7 +32,7 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.net.stack.devices.link_impairments import Wire
+    from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
     from podwire.emulator.net.stack.netns import NetNs
 
 # Batches waiting for the driver, which takes them in every iteration of its loop; Linux's
@@ -110,7 +110,7 @@ class Underlay(Device):
         self.peers: dict[int, bytes] = {}
         self._by_mac: dict[bytes, int] = {}
         # None while all packets arrive at once.
-        self.wire: Wire | None = None
+        self.impairments: LinkImpairments | None = None
         # Whether a peer can be sent super-segments now.
         self.takes_whole: Callable[[int], bool] = _never
         # Takes what would be the first in ``egress``, if it need not wait there for others.
@@ -142,11 +142,11 @@ class Underlay(Device):
 
     def push(self, item: Egress, skb: Skb | None = None) -> Drop | None:
         """Queue a batch for the driver.  What gets lost on the wire was sent all the same."""
-        if self.wire is None:
+        if self.impairments is None:
             return self._queue(item)
         kernel = self.ns.kernel
         now = kernel.clock()
-        arriving = self.wire.carry(item, now)
+        arriving = self.impairments.carry(item, now)
         if isinstance(arriving, Drop):
             self.ns.count_drop(arriving, skb)
             return None
@@ -159,7 +159,7 @@ class Underlay(Device):
 
     def push_whole(self, item: Whole, skb: Skb | None = None) -> Drop | None:
         """Queue a super-segment, or its pieces."""
-        if self.wire is None and item.is_plain() and self.takes_whole(item.dst_ip):
+        if self.impairments is None and item.is_plain() and self.takes_whole(item.dst_ip):
             return self._queue(item)
         return self.push(item.in_pieces(), skb)
 
@@ -236,7 +236,7 @@ class Underlay(Device):
 
     def broken_link(self, ip: int) -> str:
         """See ``Device``."""
-        return "" if self.wire is None else self.wire.broken(ip)
+        return "" if self.impairments is None else self.impairments.broken(ip)
 
     def _answer_arp(self, skb: Skb) -> Drop | None:
         try:
@@ -245,7 +245,7 @@ class Underlay(Device):
             return Drop(DropReason.BAD_HEADER, str(error))
         mac = self.peers.get(asked.target_ip)
         if asked.op == arp.REQUEST and mac is not None and skb.dst in (BROADCAST_MAC, mac):
-            loss = None if self.wire is None else self.wire.ask(asked.target_ip)
+            loss = None if self.impairments is None else self.impairments.ask(asked.target_ip)
             if loss is not None:
                 self.ns.count_drop(Drop(DropReason.LINK_BROKEN, loss.reason), skb)
                 return None
