@@ -9,6 +9,7 @@ from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
+from podwire.emulator.net.topology import MTU, NIC, mac_of
 from podwire.emulator.userland.dns.resolver import Resolver
 from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import ShellContext
@@ -23,12 +24,10 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.shell.context import Command
 
-NIC: Final = "eth0"
 DOCKER_BRIDGE: Final = "docker0"
 KUBECONFIG: Final = ".kube/config"
 # Where CoreOS' scripts for Vagrant leave theirs on the machine that runs them.
 VAGRANT_KUBECONFIG: Final = "multi-tier/coreos-kubernetes/multi-node/vagrant/kubeconfig"
-MTU: Final = 1500
 # What IPv4 needs at least (RFC 791), with the headers around it.
 MIN_MTU: Final = 576
 # Linux's default of 1,024 neighbours is too few for 1,000 nodes and 110 pods, and for Weave, where
@@ -54,15 +53,6 @@ LOGINS: Final = {
 def login_of(config: NodeConfig) -> Login:
     """Who logs in to a machine."""
     return Login() if config.is_laptop else LOGINS.get(config.era, Login())
-
-
-def mac_of(ip: int) -> bytes:
-    """Return the MAC address of a node's NIC.
-
-    It must survive restarts, as neighbours cache it for a minute.  Like Docker's containers it has
-    02:42 and the IP address.
-    """
-    return b"\x02\x42" + ip.to_bytes(4, "big")
 
 
 def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:

@@ -18,7 +18,7 @@ from podwire.agents.kubelet.daemon import run_kubelet
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
-from podwire.agents.node.boot import MTU, NIC, boot, mac_of, prepare_disk, root_shell
+from podwire.agents.node.boot import boot, prepare_disk, root_shell
 from podwire.agents.node.commands import NodeCommands
 from podwire.agents.node.core.cuts import KUBE_PROXY
 from podwire.agents.node.core.dns_service import name_of_dns
@@ -47,6 +47,7 @@ from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.topology import MTU, NIC, mac_of
 from podwire.emulator.net.udp.real_mtu import real_mtu
 from podwire.emulator.net.udp.underlay import UnderlayDriver
 from podwire.emulator.userland.shell.processes import Processes

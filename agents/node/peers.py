@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.boot import mac_of
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet

@@ -15,11 +15,11 @@ from podwire.agents.flannel.core.lease import (
 )
 from podwire.agents.flannel.network import Flannel
 from podwire.agents.flannel.parts.control_plane import SUBNETS
-from podwire.agents.node.boot import mac_of
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.virtual.simulated import ETCD, entry_of, start_nodes
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.sim.world import World, simulate
+from podwire.emulator.net.topology import mac_of
 from podwire.etcd.client import EtcdClient, Put
 from podwire.etcd.core.txn import MAX_TXN_OPS
 

@@ -37,12 +37,12 @@ from podwire.agents.gossip.parts.pods import RoutedPods
 from podwire.agents.gossip.parts.serf import SerfTools
 from podwire.agents.gossip.parts.subnets import OwnSubnets
 from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
-from podwire.agents.node.boot import mac_of
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notes import Notes
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 from aiohttp import web
 
 from podwire.agents.networkpolicy.keeper import PolicyKeeper
-from podwire.agents.node.boot import mac_of
 from podwire.agents.pod_network import NodeNetwork
 from podwire.agents.weave.addresses import Addresses
 from podwire.agents.weave.core.ipam.allocator import CHANNEL, Allocator
@@ -46,6 +45,7 @@ from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.notes import Notes
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.aio.stack_http import StackSite
+from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -10,7 +10,6 @@ import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.boot import mac_of
 from podwire.agents.node.config import NodeConfig, Relay
 from podwire.agents.node.daemon import run_node
 from podwire.agents.node.garbage import collect_by_need, collect_when_idle
@@ -23,6 +22,7 @@ from podwire.emulator.cluster.state.directory import CUTS
 from podwire.emulator.cluster.state.home import image_folder
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
+from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping, Sequence

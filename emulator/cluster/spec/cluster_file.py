@@ -7,6 +7,7 @@ JSON Schema and the reference.
 
 from __future__ import annotations
 
+import itertools
 import re
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
@@ -31,11 +32,13 @@ from podwire.emulator.cluster.spec.node_fields import (
 )
 from podwire.emulator.cluster.spec.proxy_mode import read_mode
 from podwire.emulator.cluster.spec.timings import DEFAULT_TIMINGS, Timings, read_timings
+from podwire.emulator.cluster.spec.zones import NO_ZONES, Zones, read_zone, read_zones
 from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Collection, Mapping, Sequence
 
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.node.core.published import PublishedPort
@@ -47,6 +50,9 @@ DEFAULT_NODE_COUNT: Final = 3
 # Each node is a process with about 10 MB and a few file descriptors.  On a laptop, a larger number
 # is most likely a typing error.
 MAX_NODES: Final = 1000
+# A client is a process like a node; one can open thousands of connections.
+MAX_CLIENTS: Final = 100
+FIRST_CLIENT_OFFSET: Final = 10
 # Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
 # processor time a node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
@@ -72,9 +78,9 @@ NODE_NAMES: Final = ("hostname", "address")
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
-    """One node: its name, and its emulated address, subnet and default gateway.
+    """A node or a client: its name, and its emulated address, subnet and default gateway.
 
-    A machine without a kubelet is no Kubernetes node, but one can log in to it.
+    A machine without a kubelet is not a Kubernetes node, but users can log in to it.
     """
 
     name: str
@@ -92,18 +98,12 @@ class NodeSpec:
     images: tuple[str, ...] = ()
     # It joins when the pods of cluster DNS are on other nodes.
     joins_last: bool = False
+    zone: str = ""
+    is_client: bool = False
 
     @property
     def takes_pods(self) -> bool:
         return self.has_kubelet and self.is_schedulable
-
-
-@dataclass(frozen=True, slots=True)
-class Interface:
-    """An address and its prefix length."""
-
-    ip: int
-    length: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ class ClusterSpec:
     etcd_ip: int
     etcd_endpoints: tuple[str, ...]
     nodes: tuple[NodeSpec, ...]
-    docker_bridge: Interface | None = None
+    docker_bridge: Address | None = None
     etcd_access: EtcdAccess = NO_ACCESS
     # Requests to the API server and etcd and BGP sessions take the emulated network.
     emulates_control: bool = True
@@ -146,6 +146,14 @@ class ClusterSpec:
     # What kube-proxy programs on nodes.
     proxy_mode: Mode = "iptables"
     addons: Addons = DEFAULT_ADDONS
+    zones: Zones = NO_ZONES
+    # Machines outside the cluster, on the nodes' segment.
+    clients: tuple[NodeSpec, ...] = ()
+
+    @property
+    def machines(self) -> tuple[NodeSpec, ...]:
+        """The nodes and the clients; each has an emulated kernel."""
+        return (*self.nodes, *self.clients)
 
     def node_name(self, node: NodeSpec) -> str:
         """The name of the Node object."""
@@ -153,7 +161,7 @@ class ClusterSpec:
 
     def roles(self) -> tuple[str, ...]:
         """The names of all its processes."""
-        return (*ROLES, *(node.name for node in self.nodes))
+        return (*ROLES, *(node.name for node in self.machines))
 
 
 def load_spec(
@@ -170,6 +178,8 @@ def load_spec(
     era: str | None = None,
     rbac: bool = False,
     control_traffic: str | None = None,
+    clients: int | None = None,
+    zones: int | Mapping[str, Any] | None = None,
     changed_nodes: Sequence[Mapping[str, Any]] = (),
 ) -> ClusterSpec:
     """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
@@ -207,7 +217,7 @@ def load_spec(
     node_ports = top.ports("nodePortRange", "30000-32767")
     docker_bridge = None
     if "dockerBridge" in top:
-        docker_bridge = Interface(*top.interface("dockerBridge", 0, 16))
+        docker_bridge = Address(*top.interface("dockerBridge", 0, 16))
     else:
         top.get("dockerBridge", None)
     dns_in_file = top.boolean("dns", default=True)
@@ -225,10 +235,20 @@ def load_spec(
     images.refuse_unknown()
     era = era or era_in_file
     proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era)
-    node_specs = _nodes(list(changed_nodes) or asked, node_network, gateway)
+    zone_spec = read_zones(top, zones)
+    node_specs = _nodes(list(changed_nodes) or asked, node_network, gateway, zone_spec)
     machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
     pool = read_pool(top, node_network, machines, by_default=era == "modern")
     addons = read_addons(Fields(top.get("addons", {}), "addons"))
+    client_count = top.number("clients", 0, 0, MAX_CLIENTS)
+    if clients is not None:
+        client_count = Fields({"clients": clients}, TOP).number("clients", 0, 0, MAX_CLIENTS)
+    client_specs: tuple[NodeSpec, ...] = ()
+    if client_count:
+        # Clients keep their addresses when nodes of the file are removed.
+        every_node = (*node_specs, *_nodes(asked, node_network, gateway, zone_spec))
+        taken = {*machines, *(ip for node in every_node for ip in (node.ip, node.gateway))}
+        client_specs = _clients(client_count, node_network, gateway, taken, pool)
     _declare_custom_fields(top, etcd)
     top.refuse_unknown()
     spec = ClusterSpec(
@@ -258,6 +278,8 @@ def load_spec(
         host_paths,
         proxy_mode,
         addons,
+        zone_spec,
+        client_specs,
     )
     _check_conflicts(spec)
     return spec
@@ -322,10 +344,11 @@ def check_cluster_name(name: str) -> None:
 def with_node(spec: ClusterSpec, name: str, ip: str) -> ClusterSpec:
     """The cluster with one more node; empty values are chosen as for a cluster file.
 
-    After ``kube-1`` comes ``kube-2``.  Raises UsageError if name or address are taken.
+    After ``kube-1`` comes ``kube-2``, in the zone with the fewest nodes.  Raises UsageError if the
+    name or the address is taken.
     """
-    taken = {node.name for node in spec.nodes}
-    addresses = {node.ip for node in spec.nodes}
+    taken = {node.name for node in spec.machines}
+    addresses = {node.ip for node in spec.machines}
     index = len(spec.nodes)
     if len(spec.nodes) >= MAX_NODES:
         raise UsageError(f"a cluster has at most {MAX_NODES} nodes")
@@ -336,8 +359,10 @@ def with_node(spec: ClusterSpec, name: str, ip: str) -> ClusterSpec:
     ):
         index += 1
     entry = {"name": name or f"{begin}{index}"} | ({"ip": ip} if ip else {})
+    if zone := spec.zones.emptiest(node.zone for node in spec.nodes):
+        entry["zone"] = zone
     try:
-        node = _node(entry, index, spec.node_network, spec.gateway)
+        node = _node(entry, index, spec.node_network, spec.gateway, spec.zones)
         wanted = replace(spec, nodes=(*spec.nodes, node))
         _check_conflicts(wanted)
     except UsageError as error:
@@ -403,7 +428,7 @@ def _endpoints(listed: object, override: tuple[str, ...]) -> tuple[str, ...]:
     return override or tuple(listed)
 
 
-def _nodes(value: object, network: Prefix, gateway: int) -> tuple[NodeSpec, ...]:
+def _nodes(value: object, network: Prefix, gateway: int, zones: Zones) -> tuple[NodeSpec, ...]:
     if isinstance(value, bool) or not isinstance(value, (int, list)):
         raise UsageError(f"nodes: expected a number or a list, found {type_name(value)}")
     count = value if isinstance(value, int) else len(value)
@@ -412,10 +437,29 @@ def _nodes(value: object, network: Prefix, gateway: int) -> tuple[NodeSpec, ...]
     if count > MAX_NODES:
         raise UsageError(f"nodes: at most {MAX_NODES} are supported on one host, got {count}")
     items = [{}] * count if isinstance(value, int) else value
-    return tuple(_node(item, index, network, gateway) for index, item in enumerate(items))
+    return tuple(_node(item, at, network, gateway, zones) for at, item in enumerate(items))
 
 
-def _node(item: object, index: int, network: Prefix, gateway: int) -> NodeSpec:
+def _clients(
+    count: int, network: Prefix, gateway: int, taken: Collection[int], pool: Prefix | None
+) -> tuple[NodeSpec, ...]:
+    """Return the clients, at the free addresses from FIRST_CLIENT_OFFSET on, then below it."""
+    hosts = range(network.network + 1, network.broadcast)
+    ordered = itertools.chain(hosts[FIRST_CLIENT_OFFSET - 1 :], hosts[: FIRST_CLIENT_OFFSET - 1])
+    free = (ip for ip in ordered if ip not in taken and not (pool and ip in pool))
+    clients = tuple(
+        NodeSpec(f"client-{number}", ip, network, gateway, has_kubelet=False, is_client=True)
+        for number, ip in enumerate(itertools.islice(free, count))
+    )
+    if len(clients) < count:
+        raise UsageError(
+            f"clients: nodeNetwork.cidr {network} has only {len(clients)} free addresses for "
+            f"{count} clients; use a shorter prefix"
+        )
+    return clients
+
+
+def _node(item: object, index: int, network: Prefix, gateway: int, zones: Zones) -> NodeSpec:
     where = f"nodes[{index}]"
     fields = Fields({"name": item} if isinstance(item, str) else item, where)
     name = fields.text("name", f"node-{index}")
@@ -452,6 +496,7 @@ def _node(item: object, index: int, network: Prefix, gateway: int) -> NodeSpec:
         files=read_files(fields),
         images=read_images(fields),
         joins_last=fields.boolean("joinsLast", default=False),
+        zone=read_zone(fields, zones, index, labels),
     )
     fields.refuse_unknown()
     return node
@@ -466,6 +511,8 @@ def _check_conflicts(spec: ClusterSpec) -> None:
         for index, node in enumerate(spec.nodes)
         if node.gateway != spec.gateway
     }
+    addresses |= {client.ip: f"the address of {client.name}" for client in spec.clients}
+    clients = {client.name for client in spec.clients}
     if not any(node.has_kubelet for node in spec.nodes):
         raise UsageError("nodes: a cluster needs at least 1 node with a kubelet")
     for index, node in enumerate(spec.nodes):
@@ -474,6 +521,8 @@ def _check_conflicts(spec: ClusterSpec) -> None:
                 f"nodes[{index}].name: {node.name!r} is already the name of "
                 f"nodes[{names[node.name]}]"
             )
+        if node.name in clients:
+            raise UsageError(f"nodes[{index}].name: {node.name!r} is already the name of a client")
         names[node.name] = index
         if node.ip in addresses:
             raise UsageError(
@@ -490,8 +539,7 @@ def _check_conflicts(spec: ClusterSpec) -> None:
         ("nodeNetwork.cidr", spec.node_network),
     ]
     if spec.docker_bridge is not None:
-        bridge = Prefix.of(spec.docker_bridge.ip, spec.docker_bridge.length)
-        ranges.append(("dockerBridge", bridge))
+        ranges.append(("dockerBridge", spec.docker_bridge.subnet))
     for index, (name, prefix) in enumerate(ranges):
         for other_name, other in ranges[index + 1 :]:
             if prefix.overlaps(other):

@@ -16,6 +16,19 @@ DESCRIPTIONS: Final = {
         "different names run side by side."
     ),
     "nodes": "The number of nodes, or a list with a name or a mapping for each node.",
+    "clients": (
+        "The number of machines outside the cluster, on the nodes' network: `client-0`, "
+        "`client-1` and so on, at the free addresses from address 10 of that network."
+    ),
+    "zones": (
+        "The number of availability zones, or a mapping. Nodes are assigned to `zone-0`, `zone-1` "
+        "and so on in turn, and get the label `topology.kubernetes.io/zone`."
+    ),
+    "zones.count": "The number of zones.",
+    "zones.delay": (
+        "The latency in each direction between machines in different zones, such as `10ms`; at "
+        "most `5s`. `podwire heal` does not remove it, and `podwire impair` adds to it."
+    ),
     "network": "The pod network: its name, or a mapping with `type` and that network's fields.",
     "network.type": "The name of the pod network.",
     "network.podCIDR": "The range of pod addresses.",
@@ -112,6 +125,9 @@ DESCRIPTIONS: Final = {
     ),
     "nodes[].labels": (
         "The Node's labels. Quote numbers and booleans; a key without a value gets an empty string."
+    ),
+    "nodes[].zone": (
+        "The node's zone: one of those that `zones` defines, or any name if there is no `zones`."
     ),
     "nodes[].taints": "The Node's taints.",
     "nodes[].taints[].key": "The taint's key.",

@@ -86,4 +86,5 @@ def node_entry(node: NodeSpec) -> dict[str, Any]:
         "files": node.files,
         "images": list(node.images),
         "joinsLast": node.joins_last,
+        **({"zone": node.zone} if node.zone else {}),
     }

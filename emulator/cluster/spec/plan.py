@@ -72,6 +72,7 @@ class ClusterPlan:
     etcd_port: int
     api_host: str
     api_port: int
+    # The processes of ``spec.machines``: nodes and clients.
     nodes: tuple[NodePlan, ...]
     # Its processes are killed at its end, and nobody wants its files.
     is_disposable: bool = False
@@ -194,10 +195,10 @@ def make_plan(
     base = parse_ip(f"127.{block}.0.0")
     free = _shared_ports(block)
     ports = iter(free)
-    if not spread and 2 + 3 * len(spec.nodes) > len(free):
+    if not spread and 2 + 3 * len(spec.machines) > len(free):
         raise UsageError(
             f"nodes: at most {(len(free) - 2) // 3} are supported when all nodes share 127.0.0.1, "
-            f"got {len(spec.nodes)}"
+            f"got {len(spec.machines)}"
         )
 
     def place(offset: int, port: int) -> tuple[str, int]:
@@ -212,7 +213,7 @@ def make_plan(
             f"{network.own_address_reason}"
         )
     nodes = []
-    for index, node in enumerate(spec.nodes):
+    for index, node in enumerate(spec.machines):
         offset = _node_offset(index)
         host, vxlan_port = place(offset, network.ports.vxlan)
         carrier_port = place(offset, CARRIER_PORT)[1]

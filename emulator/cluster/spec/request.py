@@ -38,6 +38,8 @@ class Request(NamedTuple):
     era: str | None = None
     rbac: bool = False
     control_traffic: str | None = None
+    clients: int | None = None
+    zones: int | None = None
 
     # All nodes as in a cluster file, after some were added or removed.
     changed_nodes: tuple[Mapping[str, Any], ...] = ()
@@ -57,6 +59,8 @@ class Request(NamedTuple):
             era=self.era,
             rbac=self.rbac,
             control_traffic=self.control_traffic,
+            clients=self.clients,
+            zones=self.zones,
             changed_nodes=self.changed_nodes,
         )
 

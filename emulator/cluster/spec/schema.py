@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 # The latest draft that all common editors support completely.
 DRAFT: Final = "http://json-schema.org/draft-07/schema#"
 # It has one entry in each list of mappings, and a second node to reveal defaults that differ.
-_SAMPLE: Final = {"nodes": [{"taints": [{"key": "sample"}]}, {}]}
+_SAMPLE: Final = {"nodes": [{"taints": [{"key": "sample"}]}, {}], "zones": {"count": 1}}
 # Reveals defaults and ranges that depend on a network's podCIDR.
 _OTHER_POD_CIDR: Final = "100.64.0.0/10"
 # These are omitted if they differ between two reads of a field.
@@ -135,13 +135,14 @@ def _mapping(declared: Declarations, path: str, descriptions: Mapping[str, str])
     schema: Schema = {"properties": {}}
     for name, keywords in declared.mappings[path].items():
         inner, field = f"{path}.{name}" if path else name, dict(keywords)
+        is_required = field.pop("required", False)
         if inner in declared.mappings:
             field = {"type": "object", **field, **_mapping(declared, inner, descriptions)}
         if f"{inner}[]" in declared.mappings:
             item = {"type": "object", **field.get("items", {})}
             item |= _mapping(declared, f"{inner}[]", descriptions)
             field["items"] = item if "required" in item else _optional(item, "")
-        if field.pop("required", False):
+        if is_required:
             schema.setdefault("required", []).append(name)
             schema["properties"][name] = _finished(field, descriptions.get(inner, ""))
         else:

@@ -49,6 +49,9 @@ IGNORED: Final = frozenset(
         "image_source",
         "host_paths",
         "proxy_mode",
+        "clients",
+        # The zone of each node is part of ``nodes``; the delay can change.
+        "zones",
     }
 )
 # The longest name of a cluster.

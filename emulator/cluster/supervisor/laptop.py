@@ -29,7 +29,7 @@ def laptop_fields(plan: ClusterPlan) -> dict[str, Any]:
         )
     spec = plan.spec
     taken = {spec.gateway, spec.control_plane_ip, spec.etcd_ip}
-    taken |= {address for node in spec.nodes for address in (node.ip, node.gateway)}
+    taken |= {address for node in spec.machines for address in (node.ip, node.gateway)}
     network = spec.node_network
     offsets = range(network.size - 2, 0, -1)
     ip = next((network.host(each) for each in offsets if network.host(each) not in taken), None)

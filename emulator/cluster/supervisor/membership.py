@@ -44,10 +44,10 @@ def add_node(plan: ClusterPlan, name: str, ip: str) -> ClusterPlan:
 
 def remove_node(plan: ClusterPlan, name: str) -> ClusterPlan:
     """The plan without a node; raises UsageError for the last one."""
-    if len(plan.nodes) == 1:
+    if len(plan.spec.nodes) == 1:
         raise UsageError(f"{name} is the only node")
     nodes = tuple(node for node in plan.nodes if node.spec.name != name)
-    spec = replace(plan.spec, nodes=tuple(node.spec for node in nodes))
+    spec = replace(plan.spec, nodes=tuple(node for node in plan.spec.nodes if node.name != name))
     changed = replace(plan, spec=spec, nodes=nodes)
     _store(changed)
     return changed

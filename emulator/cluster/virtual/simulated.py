@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.core.sandbox import create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.spec import PodSpec
-from podwire.agents.node.boot import MTU, NIC, boot, mac_of, root_shell
+from podwire.agents.node.boot import boot, root_shell
 from podwire.agents.node.config import NodeConfig
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import ControlPlane, Machine
@@ -40,6 +40,7 @@ from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.sim.direct import DirectNetwork
 from podwire.emulator.net.sim.segment import Segment
+from podwire.emulator.net.topology import MTU, NIC, mac_of
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
 from podwire.etcd.client import EtcdClient

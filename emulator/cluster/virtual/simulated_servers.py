@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
 
-from podwire.agents.node.boot import NIC, mac_of
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.aio.relay import Relays
@@ -21,6 +20,7 @@ from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.aio.stack_http import StackSite
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
 from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.topology import NIC, mac_of
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import run_etcd
 

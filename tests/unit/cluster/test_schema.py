@@ -53,6 +53,8 @@ def document_with(network: str, path: str, value: Any) -> dict[str, Any]:
     for part in reversed(path.split(".")):
         if part == "taints[]":
             value = {"key": "a", **value}
+        if part == "zones" and "." in path:
+            value = {"count": 2, **value}
         value = {part[:-2]: [value]} if part.endswith("[]") else {part: value}
     if network:
         value["network"]["type"] = network

@@ -1,0 +1,264 @@
+"""The model of a cluster's network: machines, interfaces, segments, links and active faults.
+
+A ``Topology`` is an immutable value whose size is linear in the number of machines: machines on a
+segment reach each other without a ``Link``.  ``cluster/spec/default_topology.py`` derives it from
+the cluster file, and ``events.py`` describes its changes.  It contains only emulated addresses; the
+real sockets behind them belong to the transport.
+"""
+
+from __future__ import annotations
+
+import functools
+import itertools
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
+
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
+from podwire.emulator.net.faults import Fault, Impairment, LinkFault, from_json, machines, to_json
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+# A machine's first interface, and Ethernet's default MTU.
+NIC: Final = "eth0"
+MTU: Final = 1500
+
+# "machine" is an entry of ``nodes`` without a kubelet; "server" is etcd or the control plane.
+Kind = Literal["node", "machine", "client", "server", "gateway"]
+State = Literal["starting", "running", "crashed", "powered-off", "hung"]
+
+
+def mac_of(ip: int) -> bytes:
+    """Return the default MAC address of an interface: 02:42 and its IPv4 address, as in Docker.
+
+    The MAC address must survive restarts, because neighbors cache it.
+    """
+    return b"\x02\x42" + ip.to_bytes(4, "big")
+
+
+class Address(NamedTuple):
+    """An interface's IP address with its prefix length."""
+
+    ip: int
+    length: int
+
+    @classmethod
+    def parse(cls, text: str) -> Address:
+        """Parse ``address/length``."""
+        ip, _, length = text.partition("/")
+        return cls(parse_ip(ip), int(length))
+
+    def __str__(self) -> str:
+        return f"{format_ip(self.ip)}/{self.length}"
+
+    @property
+    def subnet(self) -> Prefix:
+        return Prefix.of(self.ip, self.length)
+
+
+@dataclass(frozen=True, slots=True)
+class Interface:
+    """A NIC as it is configured at boot, and the name of the segment that it is attached to."""
+
+    name: str
+    mac: bytes
+    mtu: int
+    addresses: tuple[Address, ...]
+    segment: str
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "name": self.name,
+            "mac": format_mac(self.mac),
+            "mtu": self.mtu,
+            "addresses": [str(address) for address in self.addresses],
+            "segment": self.segment,
+        }
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Interface:
+        addresses = tuple(map(Address.parse, value["addresses"]))
+        return cls(
+            value["name"], parse_mac(value["mac"]), value["mtu"], addresses, value["segment"]
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """A node, client, server or gateway.
+
+    ``gateways`` are the next hops of its default routes.  A server that shares another machine's
+    address has no interface; ``runs_on`` names that machine.
+    """
+
+    name: str
+    kind: Kind
+    interfaces: tuple[Interface, ...]
+    gateways: tuple[int, ...] = ()
+    zone: str = ""
+    state: State = "running"
+    runs_on: str = ""
+
+    @property
+    def nic(self) -> Interface:
+        """The first interface."""
+        return self.interfaces[0]
+
+    @property
+    def ip(self) -> int:
+        """The first address of the first interface."""
+        return self.interfaces[0].addresses[0].ip
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "name": self.name,
+            "kind": self.kind,
+            "state": self.state,
+            "zone": self.zone,
+            "interfaces": [interface.to_json() for interface in self.interfaces],
+            "gateways": [format_ip(ip) for ip in self.gateways],
+            "runs_on": self.runs_on,
+        }
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Machine:
+        return cls(
+            value["name"],
+            value["kind"],
+            tuple(map(Interface.from_json, value["interfaces"])),
+            tuple(map(parse_ip, value["gateways"])),
+            value["zone"],
+            value["state"],
+            value["runs_on"],
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Segment:
+    """An Ethernet broadcast domain, and the ranges that its addresses are taken from."""
+
+    name: str
+    prefixes: tuple[Prefix, ...]
+
+    def to_json(self) -> dict[str, Any]:
+        return {"name": self.name, "prefixes": [str(prefix) for prefix in self.prefixes]}
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Segment:
+        return cls(value["name"], tuple(map(Prefix.parse, value["prefixes"])))
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """Configured properties of the paths between machines at any two different ``ends``.
+
+    The ends are names of zones.  ``delay_s`` applies in each direction.  A link's properties are
+    not faults: ``podwire heal`` leaves them, and impairments add to them.
+    """
+
+    ends: tuple[str, ...]
+    delay_s: float = 0.0
+    kind: Literal["zones"] = "zones"
+
+    def to_json(self) -> dict[str, Any]:
+        return {"kind": self.kind, "ends": list(self.ends), "delay_s": self.delay_s}
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Link:
+        return cls(tuple(value["ends"]), value["delay_s"], value["kind"])
+
+
+@dataclass(frozen=True, slots=True)
+class ActiveFault:
+    """A fault, and the pods that it currently affects as pairs of name and address."""
+
+    fault: Fault
+    pods: tuple[tuple[str, str], ...] = ()
+
+    def __str__(self) -> str:
+        return str(self.fault)
+
+    def to_json(self) -> dict[str, Any]:
+        return {"description": str(self), **to_json(self.fault, self.pods)}
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> ActiveFault:
+        return cls(from_json([value])[0], tuple((name, ip) for name, ip in value["pods"]))
+
+
+@dataclass(frozen=True)
+class Topology:
+    """A cluster's network at one moment."""
+
+    machines: tuple[Machine, ...] = ()
+    segments: tuple[Segment, ...] = ()
+    links: tuple[Link, ...] = ()
+    faults: tuple[ActiveFault, ...] = ()
+
+    @functools.cached_property
+    def by_name(self) -> Mapping[str, Machine]:
+        """The machines, by name."""
+        return {machine.name: machine for machine in self.machines}
+
+    @functools.cached_property
+    def by_address(self) -> Mapping[int, Machine]:
+        """The machines, by each address of their interfaces."""
+        return {
+            address.ip: machine
+            for machine in self.machines
+            for interface in machine.interfaces
+            for address in interface.addresses
+        }
+
+    def of_kind(self, *kinds: Kind) -> tuple[Machine, ...]:
+        """Return the machines of these kinds, in order."""
+        return tuple(machine for machine in self.machines if machine.kind in kinds)
+
+    def zone_of(self, name: str) -> str:
+        """Return a machine's zone; "" if it has none or is unknown."""
+        machine = self.by_name.get(name)
+        if machine is None:
+            return ""
+        return self.zone_of(machine.runs_on) if machine.runs_on else machine.zone
+
+    def delay_s(self, source: str, target: str) -> float:
+        """Return the configured one-way delay between two machines, without faults."""
+        if not self.links:
+            return 0.0
+        one, other = self.zone_of(source), self.zone_of(target)
+        crossed = (link for link in self.links if one in link.ends and other in link.ends)
+        return sum(link.delay_s for link in crossed) if one != other else 0.0
+
+    def link_properties(self) -> tuple[LinkFault, ...]:
+        """Return ``links`` in the form in which nodes apply impairments."""
+        found = []
+        for link in self.links:
+            reason = f"the latency between zones is {link.delay_s * 1000:g} ms (zones.delay)"
+            impairment = Impairment(delay_s=link.delay_s, reason=reason)
+            members: dict[str, list[str]] = {zone: [] for zone in link.ends}
+            for machine in self.machines:
+                if machine.zone in members:
+                    members[machine.zone].append(machine.name)
+            groups = [machines(*names) for names in members.values() if names]
+            for at, group in enumerate(groups[:-1], 1):
+                found.append(LinkFault(group, tuple(itertools.chain(*groups[at:])), impairment))
+        return tuple(found)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the form that ``podwire status -o json`` prints, with addresses as text."""
+        return {
+            "machines": [machine.to_json() for machine in self.machines],
+            "segments": [segment.to_json() for segment in self.segments],
+            "links": [link.to_json() for link in self.links],
+            "faults": [fault.to_json() for fault in self.faults],
+        }
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Topology:
+        """Parse the result of ``to_json``."""
+        return cls(
+            tuple(map(Machine.from_json, value["machines"])),
+            tuple(map(Segment.from_json, value["segments"])),
+            tuple(map(Link.from_json, value["links"])),
+            tuple(map(ActiveFault.from_json, value["faults"])),
+        )
