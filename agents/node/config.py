@@ -88,7 +88,7 @@ class NodeConfig:
     # Where ``podwire cut`` writes which links are cut.
     cuts_file: Path | None = None
     # The others of ``nodes`` and ``machines`` are forks of the same process, so of one version.
-    has_siblings: bool = True
+    has_local_peers: bool = True
     # It starts when others run, and not all of them are in the cluster file.
     joins_later: bool = False
     # How often the kubelet tells that it is there.

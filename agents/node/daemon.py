@@ -114,7 +114,7 @@ class _Node:
             on_unknown_source=lambda source, packet: self._peers.learn(source, packet),
             guard=env.guard,
             is_node=config.is_node,
-            is_sibling=config.is_node if config.has_siblings else None,
+            is_local_peer=config.is_node if config.has_local_peers else None,
         )
         own = {config.ip, *self._outside.own_addresses}
         self._peers = Peers(config, env, self._driver, self._links, own)

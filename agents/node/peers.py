@@ -15,8 +15,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.base.role import RoleEnv
-    from podwire.emulator.net.udp.underlay import UnderlayDriver
-    from podwire.emulator.net.udp.underlay_socket import Address
+    from podwire.emulator.net.link import Address, LinkTransport
 
 
 class Peers:
@@ -26,7 +25,7 @@ class Peers:
         self,
         config: NodeConfig,
         env: RoleEnv,
-        driver: UnderlayDriver,
+        driver: LinkTransport,
         links: Links,
         own: AbstractSet[int],
     ) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.devices.underlay import Egress, Whole
+from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket
 from podwire.emulator.net.stack.packet import TCP, UDP
 from podwire.emulator.net.wire import ipv4
 
@@ -34,12 +34,12 @@ class Segment:
         self._remote: set[int] = set()
         self.receive_vxlan = eth0.receive_vxlan
         self.receive_carrier = eth0.receive_carrier
-        self.receive_whole = eth0.receive_whole
-        self.takes_whole: Callable[[int], bool] = eth0.takes_whole
-        eth0.takes_whole = lambda ip: ip in self._local or self.takes_whole(ip)
-        self.send_now: Callable[[Egress | Whole], bool] = eth0.send_now
+        self.receive_gso = eth0.receive_gso
+        self.takes_gso: Callable[[int], bool] = eth0.takes_gso
+        eth0.takes_gso = lambda ip: ip in self._local or self.takes_gso(ip)
+        self.send_now: Callable[[Egress | GsoPacket], bool] = eth0.send_now
         eth0.send_now = lambda item: self._leaves(item) and self.send_now(item)
-        outside.takes_whole = lambda ip: True
+        outside.takes_gso = lambda ip: True
 
     def add_local(self, ip: int, mac: bytes) -> None:
         """Add an address of ``outside``, so that ``eth0`` can resolve it by ARP."""
@@ -63,7 +63,7 @@ class Segment:
             self._eth0.peer_del(ip)
 
     @property
-    def egress(self) -> list[Egress | Whole]:
+    def egress(self) -> list[Egress | GsoPacket]:
         """Packets from ``eth0`` for remote nodes; those for ``outside`` are delivered here."""
         pending = self._eth0.egress
         if self._shared and pending:
@@ -88,10 +88,10 @@ class Segment:
             pending[:] = leaving
         return pending
 
-    def _leaves(self, item: Egress | Whole) -> bool:
+    def _leaves(self, item: Egress | GsoPacket) -> bool:
         return item.dst_ip not in self._local and not (self._shared and self._is_for_server(item))
 
-    def _is_for_server(self, item: Egress | Whole) -> bool:
+    def _is_for_server(self, item: Egress | GsoPacket) -> bool:
         """True for TCP to a port that ``outside`` has at a remote node's address."""
         packet = item.payload
         start = (packet[0] & 15) * 4 if packet else 0
@@ -102,7 +102,7 @@ class Segment:
         ip = int.from_bytes(packet[16:20], "big")
         return (ip, int.from_bytes(packet[start + 2 : start + 4], "big")) in self._shared
 
-    def _forwarded_by_gateway(self, item: Egress | Whole) -> Egress | None:
+    def _forwarded_by_gateway(self, item: Egress | GsoPacket) -> Egress | None:
         """Forward packets for a node of another subnet, like the gateway.
 
         Return None if they are not for such a node, or if ``outside`` must handle them.
@@ -113,7 +113,7 @@ class Segment:
         # A batch belongs to one flow, so that checking its first packet is enough.
         if peer not in self._remote or item.payload[8] <= 1:
             return None
-        batch = item.in_pieces() if isinstance(item, Whole) else item
+        batch = item.segmented() if isinstance(item, GsoPacket) else item
         return forward(batch, peer, self._eth0.vxlan_port)
 
     def deliver_from_outside(self) -> None:
@@ -124,9 +124,9 @@ class Segment:
             _deliver(item, self._eth0)
 
 
-def _deliver(item: Egress | Whole, device: Underlay) -> None:
-    if isinstance(item, Whole):
-        device.receive_whole(0, item)
+def _deliver(item: Egress | GsoPacket, device: Underlay) -> None:
+    if isinstance(item, GsoPacket):
+        device.receive_gso(0, item)
     else:
         device.receive_carrier(item.payload, item.segment_size)
 

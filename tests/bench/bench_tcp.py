@@ -65,7 +65,7 @@ class Node:
             offload=offload,
             loop=self.loop,
             guard=Guard(),
-            is_sibling=lambda host: host in HOSTS,
+            is_local_peer=lambda host: host in HOSTS,
         )
 
     async def start(self) -> None:

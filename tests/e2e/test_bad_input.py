@@ -16,7 +16,7 @@ from podwire.emulator.cluster.spec.plan import (
     KUBELET_PORT,
     preferred_block,
 )
-from podwire.emulator.net.udp.underlay import VXLAN_PORT
+from podwire.emulator.net.link import VXLAN_PORT
 from tests.support.harness import Podwire, processes_of, wait_for
 from tests.support.terminals import name_with_free_block
 

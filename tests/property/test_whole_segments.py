@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
-from podwire.emulator.net.stack.devices.underlay import Whole
+from podwire.emulator.net.stack.devices.underlay import GsoPacket
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.wire import ipv4
@@ -160,11 +160,11 @@ def test_a_damaged_one_raises_nothing(way: str, changes, length: int, gso_size: 
     world.ends[0].send(DATA[:5000])
     world.net.kernels[0].handle_timer()
     item = world.net.kernels[0].root.device("eth0").take_egress()[0]
-    assert isinstance(item, Whole)
+    assert isinstance(item, GsoPacket)
     payload = bytearray(item.payload)
     for at, value in changes:
         payload[at] = value
     damaged = item._replace(payload=bytes(payload[:length]), gso_size=gso_size)
-    world.net.kernels[1].root.device("eth0").receive_whole(parse_ip("172.17.4.201"), damaged)
+    world.net.kernels[1].root.device("eth0").receive_gso(parse_ip("172.17.4.201"), damaged)
     if length < len(payload) or not 48 <= gso_size < 5000:
         assert DropReason.BAD_HEADER in world.net.kernels[1].root.drops

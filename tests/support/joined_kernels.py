@@ -9,7 +9,7 @@ import random
 from typing import TYPE_CHECKING
 
 from podwire.emulator.net.addr import Prefix, parse_ip
-from podwire.emulator.net.stack.devices.underlay import Whole
+from podwire.emulator.net.stack.devices.underlay import GsoPacket
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 
@@ -32,7 +32,7 @@ class Segment:
         self.down: set[int] = set()
         for number in range(nodes):
             self.kernels.append(self._make(number))
-            self.kernels[-1].root.device("eth0").takes_whole = lambda ip: whole
+            self.kernels[-1].root.device("eth0").takes_gso = lambda ip: whole
         for number in range(nodes):
             for other in range(nodes):
                 if other != number:
@@ -110,9 +110,9 @@ class Segment:
         if not 0 <= other < len(self.kernels) or other in self.down:
             return
         nic = self.kernels[other].root.device("eth0")
-        if isinstance(item, Whole):
+        if isinstance(item, GsoPacket):
             self.wholes += 1
-            nic.receive_whole(self.node_ip(number), item)
+            nic.receive_gso(self.node_ip(number), item)
         elif item.kind == "vxlan":
             nic.receive_vxlan(self.node_ip(number), item.src_port, item.payload, item.segment_size)
         else:

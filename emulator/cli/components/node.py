@@ -171,7 +171,7 @@ async def _join(plan: ClusterPlan, node: NodePlan, wait_s: float, env: RoleEnv) 
     if authority.expired_at is not None:
         env.log.warning("%s", renewal_note(authority.expired_at))
     config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
-    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key, has_siblings=False)
+    config = replace(config, kubelet_cert=pair.cert, kubelet_key=pair.key, has_local_peers=False)
     await run_node(config, env.guarded_as(is_open=plan.spec.is_open, option="podwire node --open"))
 
 

@@ -1,79 +1,155 @@
-"""The physical network of simulated nodes: kernels joined through their underlay devices."""
+"""The link transport of virtual time: datagrams between NICs cross the simulated fabric."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+import errno
+from functools import partial
+from typing import TYPE_CHECKING
 
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
-from podwire.emulator.net.stack.devices.underlay import Whole
+from podwire.emulator.net.link import CARRIER_PORT, VXLAN_PORT, LinkCounters, PeerTable
+from podwire.emulator.net.stack.devices.underlay import Underlay
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.net.link import Address, LinkDevice
     from podwire.emulator.net.sim.host import SimHost
     from podwire.emulator.net.sim.world import World
-    from podwire.emulator.net.stack.devices.underlay import Egress, Underlay
+    from podwire.emulator.net.stack.devices.underlay import Egress
     from podwire.emulator.net.stack.kernel import Kernel
 
 
-class _Port(NamedTuple):
-    host: SimHost
-    ip: int
-    device: Underlay
-    driver: KernelDriver
-
-
 class Segment:
-    """One Ethernet segment.  A host's kernel is plugged in with its NIC's address.
-
-    The fabric decides what arrives: latency, loss, partitions and crashes act on packets as on
-    everything else that passes between two hosts.
-    """
+    """The underlay of one simulated cluster: its started transports, by host and port."""
 
     def __init__(self, world: World) -> None:
-        self._world = world
-        self._ports: dict[str, _Port] = {}
+        self.world = world
+        self.bound: dict[Address, SimTransport] = {}
+        self._plugged: dict[str, tuple[int, Underlay, SimTransport]] = {}
 
     def plug(self, host: SimHost, kernel: Kernel, ip: int, dev: str = "eth0") -> None:
-        """Join a kernel and run it; a host that comes back replaces its former kernel."""
+        """Run a kernel that has no peer discovery, as a peer of all others that were plugged in."""
         self.unplug(host)
-        device: Underlay = kernel.root.device(dev)  # type: ignore[assignment]  # an underlay
-
-        def drain() -> None:
-            for item in device.take_egress():
-                self._send(host, ip, item.in_pieces() if isinstance(item, Whole) else item)
-
-        driver = KernelDriver(kernel, loop=self._world.loop, drain=drain)
-        for other in self._ports.values():
-            device.peer_set(other.ip, other.device.mac)
-            other.device.peer_set(ip, device.mac)
-        self._ports[host.name] = _Port(host, ip, device, driver)
-        driver.start()
+        device = kernel.root.device(dev)
+        assert isinstance(device, Underlay)
+        transport = SimTransport(self, host, kernel, device, format_ip(ip))
+        for other_ip, other_device, other in self._plugged.values():
+            transport.set_peer(other_ip, format_ip(other_ip), mac=other_device.mac)
+            other.set_peer(ip, format_ip(ip), mac=device.mac)
+        self._plugged[host.name] = (ip, device, transport)
+        transport.bind()
 
     def find(self, name: str) -> tuple[int, Kernel] | None:
-        """The address and kernel of a host, if one is plugged in."""
-        port = self._ports.get(name)
-        return None if port is None else (port.ip, port.device.ns.kernel)
+        """Return the address and kernel of a host that is plugged in."""
+        found = self._plugged.get(name)
+        return None if found is None else (found[0], found[1].ns.kernel)
 
     def unplug(self, host: SimHost) -> None:
-        """Disconnect a host; its kernel's timers stop too."""
-        port = self._ports.pop(host.name, None)
-        if port is not None:
-            port.driver.stop()
+        """Disconnect a host and stop its kernel's timers."""
+        if found := self._plugged.pop(host.name, None):
+            found[2].unbind()
 
     def flush(self, host: SimHost) -> None:
-        """Send now what a host's kernel has to send."""
-        self._ports[host.name].driver.run()
+        """Send the pending packets of a host's kernel immediately."""
+        self._plugged[host.name][2].flush()
 
-    def _send(self, host: SimHost, source: int, item: Egress) -> None:
-        def deliver(there: SimHost) -> None:
-            port = self._ports.get(there.name)
-            if port is None:
-                return
-            if item.kind == "vxlan":
-                port.device.receive_vxlan(source, item.src_port, item.payload, item.segment_size)
-            else:
-                port.device.receive_carrier(item.payload, item.segment_size)
-            port.driver.wake()
 
-        size = len(item.payload)
-        self._world.fabric.send(host, format_ip(item.dst_ip), size, item.kind, deliver)
+class SimTransport(PeerTable):
+    """A ``LinkTransport`` on the simulated host ``machine``; the rest is as in ``UnderlayDriver``.
+
+    ``host`` only identifies the transport within ``segment``: the fabric need not know it.
+    """
+
+    # No real sockets limit the range, so vxlan devices use their default.
+    source_ports = (0, 0)
+
+    def __init__(
+        self,
+        segment: Segment,
+        machine: SimHost,
+        kernel: Kernel,
+        device: LinkDevice,
+        host: str,
+        *,
+        vxlan_port: int = VXLAN_PORT,
+        carrier_port: int = CARRIER_PORT,
+        shared_host: bool = False,
+        on_unknown_source: Callable[[Address, bytes], None] | None = None,
+    ) -> None:
+        super().__init__(device, shared_host, on_unknown_source)
+        self.vxlan_port = vxlan_port
+        self.carrier_port = carrier_port
+        self._segment = segment
+        self._machine = machine
+        # Datagrams of both kinds are sent to and from this address.
+        self._address = (host, carrier_port)
+        self._driver = KernelDriver(kernel, loop=segment.world.loop, drain=self._send_egress)
+        self._sent = 0
+        self._received = 0
+
+    async def start(self) -> None:
+        """See ``LinkTransport``."""
+        self.bind()
+
+    async def close(self) -> None:
+        """See ``LinkTransport``."""
+        self.unbind()
+
+    def bind(self) -> None:
+        """``start``, for synchronous callers."""
+        if self._segment.bound.setdefault(self._address, self) is not self:
+            raise OSError(errno.EADDRINUSE, "Address already in use")
+        self._driver.start()
+
+    def unbind(self) -> None:
+        """``close``, for synchronous callers."""
+        self._driver.stop()
+        if self._segment.bound.get(self._address) is self:
+            del self._segment.bound[self._address]
+
+    def counters(self) -> LinkCounters:
+        """See ``LinkTransport``."""
+        unknown = self._unknown_sent, self._unknown_received
+        return LinkCounters(self._sent, self._received, 0, *unknown, "")
+
+    def flush(self) -> None:
+        """See ``LinkTransport``."""
+        self._driver.run()
+
+    def _send_egress(self) -> None:
+        egress = self._device.egress
+        pending: list[Egress] = list(egress)
+        egress.clear()
+        for item in pending:
+            peer = self._peers.get(item.dst_ip)
+            if peer is None:
+                self._unknown_sent += 1
+                continue
+            self._sent += _datagrams(item)
+            if receiver := self._segment.bound.get(peer.carrier):
+                deliver = partial(self._deliver, peer.carrier, item)
+                to, size = receiver._machine.address, len(item.payload)
+                self._segment.world.fabric.send(self._machine, to, size, item.kind, deliver)
+
+    def _deliver(self, to: Address, item: Egress, host: SimHost) -> None:
+        if receiver := self._segment.bound.get(to):
+            receiver._receive(self._address, item)
+
+    def _receive(self, source: Address, item: Egress) -> None:
+        self._received += _datagrams(item)
+        ip = self._origins.get(source if self._shared else source[0])
+        if ip is None and item.kind != "vxlan":
+            ip = self._discover(source, item.payload)
+        if ip is None:
+            self._unknown_received += 1
+        elif item.kind == "vxlan":
+            self._device.receive_vxlan(ip, item.src_port, item.payload, item.segment_size)
+        else:
+            self._device.receive_carrier(item.payload, item.segment_size)
+        self._driver.wake()
+
+
+def _datagrams(item: Egress) -> int:
+    return -(-len(item.payload) // item.segment_size) if item.segment_size else 1

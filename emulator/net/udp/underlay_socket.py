@@ -13,7 +13,10 @@ import socket
 import struct
 import sys
 from collections import deque
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.link import Address
 
 SOL_UDP: Final = 17  # linux/udp.h; not all Python versions name these
 UDP_SEGMENT: Final = 103
@@ -36,8 +39,6 @@ MAX_QUEUED_BYTES: Final = 4 * 1024 * 1024
 _NO_GSO: Final = (errno.EIO, errno.EOPNOTSUPP, errno.ENOPROTOOPT)
 # Errors that mean that segments of this size do not fit the device; EINVAL before Linux 6.11.
 _TOO_LARGE: Final = (errno.EMSGSIZE, errno.EINVAL)
-
-Address = tuple[str, int]
 
 
 class Batch(NamedTuple):

@@ -47,7 +47,7 @@ class Node:
             vxlan_port=0,
             carrier_port=0,
             offload=offload,
-            is_sibling=lambda host: siblings,
+            is_local_peer=lambda host: siblings,
         )
 
     @property

@@ -10,8 +10,8 @@ Packets to send collect in ``egress``; received ones are given to ``receive_vxla
 carry them.  ``vxlan_port`` is 4789 on nodes with Calico's VXLAN; datagrams to any other VXLAN port
 go to the carrier port.
 
-A TCP super-segment is cut here, unless ``takes_whole`` allows it for its peer and the wire has no
-fault.  Then ``egress`` has a ``Whole``, which that peer gives to ``receive_whole``.
+A TCP super-segment is cut here, unless ``takes_gso`` allows it for its peer and the wire has no
+fault.  Then ``egress`` has a ``GsoPacket``, which that peer gives to ``receive_gso``.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _UDP_HEADER: Final = 8
 # VXLAN header and inner Ethernet header: what precedes the inner packet.
 VXLAN_PREFIX: Final = gso.VXLAN_PREFIX
 # The longest UDP payload, less room for what the driver writes before it.
-MAX_WHOLE_BYTES: Final = 65507 - 8
+MAX_GSO_BYTES: Final = 65507 - 8
 
 
 class Egress(NamedTuple):
@@ -58,7 +58,7 @@ class Egress(NamedTuple):
     src_port: int = 0
 
 
-class Whole(NamedTuple):
+class GsoPacket(NamedTuple):
     """An ``Egress`` that is not cut yet: a TCP super-segment, which has no checksum."""
 
     dst_ip: int
@@ -67,7 +67,7 @@ class Whole(NamedTuple):
     gso_size: int
     src_port: int = 0
 
-    def in_pieces(self) -> Egress:
+    def segmented(self) -> Egress:
         """The same as a wire carries it: within the MTU, and with checksums."""
         payload = self.payload
         if self.kind == "vxlan":
@@ -78,9 +78,9 @@ class Whole(NamedTuple):
         return Egress(self.dst_ip, self.kind, b"".join(pieces), size, self.src_port)
 
     def is_plain(self) -> bool:
-        """Whether ``receive_whole`` takes it."""
+        """Whether ``receive_gso`` takes it."""
         payload = self.payload
-        if len(payload) > MAX_WHOLE_BYTES:
+        if len(payload) > MAX_GSO_BYTES:
             return False
         if self.kind == "vxlan":
             is_ipv4 = payload[VXLAN_PREFIX - 2 : VXLAN_PREFIX] == b"\x08\x00"
@@ -106,15 +106,15 @@ class Underlay(Device):
     ) -> None:
         super().__init__(ns, name, mac)
         self.vxlan_port = vxlan_port
-        self.egress: list[Egress | Whole] = []
+        self.egress: list[Egress | GsoPacket] = []
         self.peers: dict[int, bytes] = {}
         self._by_mac: dict[bytes, int] = {}
         # None while all packets arrive at once.
         self.impairments: LinkImpairments | None = None
         # Whether a peer can be sent super-segments now.
-        self.takes_whole: Callable[[int], bool] = _never
+        self.takes_gso: Callable[[int], bool] = _never
         # Takes what would be the first in ``egress``, if it need not wait there for others.
-        self.send_now: Callable[[Egress | Whole], bool] = _never
+        self.send_now: Callable[[Egress | GsoPacket], bool] = _never
 
     # -- peers -----------------------------------------------------------------------------------
 
@@ -134,7 +134,7 @@ class Underlay(Device):
 
     # -- out -------------------------------------------------------------------------------------
 
-    def take_egress(self) -> list[Egress | Whole]:
+    def take_egress(self) -> list[Egress | GsoPacket]:
         """Return what waits to be sent, and empty the queue."""
         taken = list(self.egress)
         self.egress.clear()
@@ -157,17 +157,17 @@ class Underlay(Device):
                 return drop
         return None
 
-    def push_whole(self, item: Whole, skb: Skb | None = None) -> Drop | None:
+    def push_gso(self, item: GsoPacket, skb: Skb | None = None) -> Drop | None:
         """Queue a super-segment, or its pieces."""
-        if self.impairments is None and item.is_plain() and self.takes_whole(item.dst_ip):
+        if self.impairments is None and item.is_plain() and self.takes_gso(item.dst_ip):
             return self._queue(item)
-        return self.push(item.in_pieces(), skb)
+        return self.push(item.segmented(), skb)
 
     def _queue_late(self, item: Egress) -> None:
         if drop := self._queue(item):
             self.ns.count_drop(drop, None)
 
-    def _queue(self, item: Egress | Whole) -> Drop | None:
+    def _queue(self, item: Egress | GsoPacket) -> Drop | None:
         if not self.egress and self.send_now(item):
             return None
         if len(self.egress) >= MAX_EGRESS:
@@ -231,7 +231,7 @@ class Underlay(Device):
             else:
                 flow.cacheable = False
         if skb.gso_size:
-            return self.push_whole(Whole(peer, kind, data[start:], skb.gso_size, src_port), skb)
+            return self.push_gso(GsoPacket(peer, kind, data[start:], skb.gso_size, src_port), skb)
         return self.push(Egress(peer, kind, data[start:], 0, src_port), skb)
 
     def broken_link(self, ip: int) -> str:
@@ -264,14 +264,14 @@ class Underlay(Device):
         finally:
             kernel.leave()
 
-    def receive_whole(self, src_ip: int, item: Whole) -> None:
+    def receive_gso(self, src_ip: int, item: GsoPacket) -> None:
         """Take a super-segment; captures and traces see it as if the sender had cut it."""
         kernel = self.ns.kernel
         if not item.is_plain():
             detail = f"{self.name}: {len(item.payload)} bytes are not a TCP super-segment"
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, detail), None)
         elif kernel.observed:
-            _, kind, payload, size, src_port = item.in_pieces()
+            _, kind, payload, size, src_port = item.segmented()
             if kind == "vxlan":
                 self.receive_vxlan(src_ip, src_port, payload, size)
             else:
@@ -279,7 +279,7 @@ class Underlay(Device):
         else:
             kernel.enter()
             try:
-                kernel.flows.receive_whole(self, src_ip, item)
+                kernel.flows.receive_gso(self, src_ip, item)
             finally:
                 kernel.leave()
 

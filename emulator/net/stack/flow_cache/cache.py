@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, Underlay, Whole
+from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, GsoPacket, Underlay
 from podwire.emulator.net.stack.flow_cache.echo import EchoEntry
 from podwire.emulator.net.stack.flow_cache.entry import FlowEntry, header_key, plain_flow
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
@@ -152,7 +152,7 @@ class FlowCache:
                 self._learn(key, data, prefix, flow, outer=bool(prefix))
             position = stop
 
-    def receive_whole(self, dev: Underlay, src_ip: int, item: Whole) -> None:
+    def receive_gso(self, dev: Underlay, src_ip: int, item: GsoPacket) -> None:
         """Take a super-segment that ``is_plain``."""
         _, kind, payload, gso_size, src_port = item
         is_vxlan = kind == "vxlan"

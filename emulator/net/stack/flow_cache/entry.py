@@ -10,7 +10,7 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack import gso
-from podwire.emulator.net.stack.devices.underlay import Egress, Underlay, Whole
+from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, Underlay
 from podwire.emulator.net.stack.flow_cache.outer import OUTER_LEN, OuterReader, OuterWriter
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
 from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY, ECHO_REQUEST
@@ -413,10 +413,10 @@ class FlowEntry:
         if self._outer_out is None:
             payload = self._prefix + rewritten
         else:
-            payload = self._outer_out.wrap_whole(rewritten, gso_size)
+            payload = self._outer_out.wrap_gso(rewritten, gso_size)
         if gso_size:
-            whole = Whole(self._peer, self._kind, payload, gso_size, self._src_port)
-            drop = receiver.push_whole(whole)
+            whole = GsoPacket(self._peer, self._kind, payload, gso_size, self._src_port)
+            drop = receiver.push_gso(whole)
         else:
             fields = (self._peer, self._kind, payload, 0, self._src_port)
             drop = receiver.push(tuple.__new__(Egress, fields))

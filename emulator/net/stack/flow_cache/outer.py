@@ -101,7 +101,7 @@ class OuterWriter:
             out.append(pack(first, total, ident, middle, check, tail) + data)
         return out
 
-    def wrap_whole(self, data: bytes, gso_size: int) -> bytes:
+    def wrap_gso(self, data: bytes, gso_size: int) -> bytes:
         """A packet behind a header; a super-segment's pieces will have the next identifications."""
         (packet,) = self.wrap((data,))
         if gso_size:
