@@ -9,7 +9,7 @@ from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3
-from podwire.emulator.net.topology import MTU, NIC, mac_of
+from podwire.emulator.net.topology import MTU, mac_of
 from podwire.emulator.userland.dns.resolver import Resolver
 from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import ShellContext
@@ -65,11 +65,13 @@ def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
     root = kernel.root
     root.sysctl.update(NEIGHBOUR_THRESHOLDS)
     vxlan_port = config.pod_network.ports.vxlan
-    mtu = max(MIN_MTU, min(MTU, mtu))
-    root.link_add(NIC, "underlay", mac=mac_of(config.ip), vxlan_port=vxlan_port, mtu=mtu)
-    root.addr_add(NIC, config.ip, config.network.length)
-    root.link_set(NIC, up=True)
-    root.route_replace(Route(Prefix(0, 0), dev=NIC, gateway=config.gateway))
+    nic = config.machine.nic
+    mtu = max(MIN_MTU, min(nic.mtu, mtu))
+    root.link_add(nic.name, "underlay", mac=nic.mac, vxlan_port=vxlan_port, mtu=mtu)
+    for address in nic.addresses:
+        root.addr_add(nic.name, *address)
+    root.link_set(nic.name, up=True)
+    root.route_replace(Route(Prefix(0, 0), dev=nic.name, gateway=config.gateway))
     if config.docker_bridge is not None:
         root.link_add(DOCKER_BRIDGE, "bridge", mac=mac_of(config.docker_bridge[0]))
         root.addr_add(DOCKER_BRIDGE, *config.docker_bridge)

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network import Network
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.addr import Prefix
+    from podwire.emulator.net.topology import Machine, Topology
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,16 +40,13 @@ class Relay:
 class NodeConfig:
     """One node.  Emulated addresses are integers, real ones text.
 
-    ``network`` is the subnet of the node's NIC, and ``site`` contains the addresses of all nodes.
-    ``nodes`` are all Kubernetes nodes of the cluster file, this one included; ``machines`` are the
-    others, which have no kubelet.  ``name`` is the host name.
+    ``name`` is the host name, and the name of its machine in ``topology``, which describes the
+    cluster when the node starts.  ``nodes`` has the real sockets of all Kubernetes nodes, including
+    this one, and ``machines`` those of the machines without a kubelet.
     """
 
     name: str
-    ip: int
-    network: Prefix
-    gateway: int
-    site: Prefix
+    topology: Topology
     host: str
     shared_host: bool
     vxlan_port: int
@@ -72,8 +70,6 @@ class NodeConfig:
     is_schedulable: bool = True
     # The name of the Node object, if it is not the host name.
     node_name: str = ""
-    # Without a kubelet it is no Kubernetes node, but a machine of the network.
-    has_kubelet: bool = True
     machines: tuple[UnderlayEntry, ...] = ()
     docker_bridge: tuple[int, int] | None = None
     # ``controlTraffic: emulated``: clients of the API server and etcd, and BGP sessions with other
@@ -113,6 +109,35 @@ class NodeConfig:
     # The kubeconfig of the cluster's user, which the machine's own is made from.
     admin_kubeconfig: Path | None = None
 
+    @property
+    def machine(self) -> Machine:
+        """This node in the topology."""
+        return self.topology.by_name[self.name]
+
+    @property
+    def ip(self) -> int:
+        return self.machine.ip
+
+    @property
+    def network(self) -> Prefix:
+        """The subnet of ``ip``."""
+        return self.machine.nic.addresses[0].subnet
+
+    @property
+    def gateway(self) -> int:
+        return self.machine.gateways[0]
+
+    @property
+    def site(self) -> Prefix:
+        """The range that contains the addresses of all machines on the node's segment."""
+        name = self.machine.nic.segment
+        return next(each.prefixes[0] for each in self.topology.segments if each.name == name)
+
+    @property
+    def has_kubelet(self) -> bool:
+        """Whether it is a Kubernetes node."""
+        return self.machine.kind == "node"
+
     def is_node(self, host: str) -> bool:
         """Whether a real address is that of a node in the cluster file, and of nothing else."""
         others = (*self.nodes, *self.machines)
@@ -140,8 +165,10 @@ class NodeConfig:
     @property
     def shared_relays(self) -> tuple[Relay, ...]:
         """The servers that run on another machine of the cluster, at its address."""
-        others = {entry.ip_number for entry in (*self.nodes, *self.machines)} - {self.ip}
-        return tuple(relay for relay in self.relays if relay.ip in others)
+        servers = self.topology.by_name
+        return tuple(
+            relay for relay in self.relays if servers[relay.name].runs_on not in ("", self.name)
+        )
 
     @property
     def profile(self) -> Literal["modern", "2017"]:

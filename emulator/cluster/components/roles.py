@@ -17,12 +17,12 @@ from podwire.agents.node.underlay_map import UnderlayEntry, expect
 from podwire.emulator.cluster.components.control_plane_role import kubeconfig
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
+from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
 from podwire.emulator.cluster.state.directory import CUTS
 from podwire.emulator.cluster.state.home import image_folder
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
-from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -47,6 +47,7 @@ def roles_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Role]:
     niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
     nodes = nodes_of(plan)
     expect(nodes)
+    _ = plan.topology.by_address  # computed before the fork, so that the nodes share it
     return {
         node.spec.name: functools.partial(
             _run_node, node_config(plan, node, credentials, nodes), niceness
@@ -75,12 +76,16 @@ def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str)
 
 def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
     network = Prefix.of(fields["ip"], fields["length"])
+    zone, is_client = fields.get("zone", ""), fields.get("is_client", False)
     spec = NodeSpec(
         fields["name"],
         fields["ip"],
         network,
         fields["gateway"],
-        has_kubelet=fields.get("has_kubelet", True),
+        labels={ZONE_LABEL: zone} if zone else {},
+        has_kubelet=not is_client,
+        zone=zone,
+        is_client=is_client,
     )
     ports = (plan.spec.network.ports.vxlan, CARRIER_PORT, KUBELET_PORT)
     return NodePlan(spec, fields["host"], False, *ports)
@@ -142,7 +147,7 @@ def nodes_of(plan: ClusterPlan, *, kubelets: bool = True) -> tuple[UnderlayEntry
         UnderlayEntry(
             node.spec.name,
             format_ip(node.spec.ip),
-            format_mac(mac_of(node.spec.ip)),
+            format_mac(plan.topology.by_name[node.spec.name].nic.mac),
             node.host,
             node.vxlan_port,
             node.carrier_port,
@@ -175,10 +180,7 @@ def node_config(
     config = NodeConfig(
         name=node.spec.name,
         node_name=plan.spec.node_name(node.spec),
-        ip=node.spec.ip,
-        network=node.spec.network,
-        gateway=node.spec.gateway,
-        site=plan.spec.node_network,
+        topology=plan.topology,
         host=node.host,
         shared_host=node.shared_host,
         vxlan_port=node.vxlan_port,
@@ -203,7 +205,6 @@ def node_config(
         labels=node.spec.labels,
         taints=node.spec.taints,
         is_schedulable=node.spec.is_schedulable,
-        has_kubelet=node.spec.has_kubelet,
         published=node.spec.published,
         heartbeat_s=plan.spec.timings.heartbeat_s,
         files=node.spec.files,

@@ -17,6 +17,8 @@ from podwire.emulator.net.topology import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec
     from podwire.emulator.net.topology import Kind
 
@@ -24,14 +26,18 @@ SEGMENT: Final = "nodes"
 GATEWAY: Final = "gateway"
 
 
-def default_topology(spec: ClusterSpec) -> Topology:
-    """Return the topology of a cluster in which every machine is running."""
-    machines = [machine_of(node) for node in spec.machines]
+def default_topology(spec: ClusterSpec, members: Sequence[NodeSpec] = ()) -> Topology:
+    """Return the topology of a cluster in which every machine is running.
+
+    ``members`` replaces the nodes and clients of ``spec``.
+    """
+    members = members or spec.machines
+    machines = [_machine(node) for node in members]
     names = {machine.ip: machine.name for machine in machines}
     # The gateway stack serves the gateway's and the servers' addresses from one NIC.
     mac = mac_of(spec.gateway)
     gateways = {spec.gateway: spec.node_network.length}
-    for node in spec.nodes:
+    for node in members:
         gateways.setdefault(node.gateway, node.network.length)
     nic = Interface(NIC, mac, MTU, tuple(map(Address._make, gateways.items())), SEGMENT)
     # A node may be called "gateway", but its name cannot contain an underscore.
@@ -47,8 +53,7 @@ def default_topology(spec: ClusterSpec) -> Topology:
     return Topology((*others, *machines), (Segment(SEGMENT, (spec.node_network,)),), links)
 
 
-def machine_of(node: NodeSpec) -> Machine:
-    """Return the machine for a node or a client."""
+def _machine(node: NodeSpec) -> Machine:
     kind: Kind = "node" if node.has_kubelet else "client" if node.is_client else "machine"
     nic = Interface(NIC, mac_of(node.ip), MTU, (Address(node.ip, node.network.length),), SEGMENT)
     return Machine(node.name, kind, (nic,), (node.gateway,), node.zone)

@@ -7,6 +7,7 @@ cluster takes a range of ports instead.
 
 from __future__ import annotations
 
+import functools
 import os
 import sys
 import zlib
@@ -14,6 +15,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
 from podwire.emulator.net.addr import format_ip, parse_ip
 
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec
+    from podwire.emulator.net.topology import Topology
 
 ETCD_PORT: Final = 2379
 API_PORT: Final = 6443
@@ -57,7 +60,7 @@ class NodePlan:
     kubelet_port: int
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class ClusterPlan:
     """The real addresses and files of a cluster's processes."""
 
@@ -76,6 +79,11 @@ class ClusterPlan:
     nodes: tuple[NodePlan, ...]
     # Its processes are killed at its end, and nobody wants its files.
     is_disposable: bool = False
+
+    @functools.cached_property
+    def topology(self) -> Topology:
+        """The emulated network of these processes; the nodes of a zygote share this value."""
+        return default_topology(self.spec, [node.spec for node in self.nodes])
 
     @property
     def embedded_etcd(self) -> bool:

@@ -41,7 +41,7 @@ def laptop_fields(plan: ClusterPlan) -> dict[str, Any]:
         "length": network.length,
         "gateway": spec.gateway,
         "host": f"127.{plan.block}.0.{HOST_OFFSET}",
-        "has_kubelet": False,
+        "is_client": True,
     }
 
 

@@ -108,15 +108,11 @@ def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
     """What the zygote, which knows the plan of ``before``, must be told of nodes; None: nothing."""
     if plan.nodes == before.nodes:
         return None
-    known, now = ({_key(node) for node in each.nodes} for each in (before, plan))
+    known, now = ({node.spec.name: node for node in each.nodes} for each in (before, plan))
     return {
-        "left": [node.spec.name for node in before.nodes if _key(node) not in now],
-        "joined": [_fields(node) for node in plan.nodes if _key(node) not in known],
+        "left": [name for name, node in known.items() if now.get(name) != node],
+        "joined": [_fields(node) for name, node in now.items() if known.get(name) != node],
     }
-
-
-def _key(node: NodePlan) -> tuple[str, int, str]:
-    return node.spec.name, node.spec.ip, node.host
 
 
 def _fields(node: NodePlan) -> dict[str, Any]:
@@ -127,4 +123,5 @@ def _fields(node: NodePlan) -> dict[str, Any]:
         "length": spec.network.length,
         "gateway": spec.gateway,
         "host": node.host,
+        "zone": spec.zone,
     }

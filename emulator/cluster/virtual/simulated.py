@@ -36,11 +36,12 @@ from podwire.emulator.cluster.virtual.simulated_servers import (
     start_api_server,
     start_etcd,
 )
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
+from podwire.emulator.net import topology
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.sim.direct import DirectNetwork
 from podwire.emulator.net.sim.segment import Segment
-from podwire.emulator.net.topology import MTU, NIC, mac_of
+from podwire.emulator.net.topology import MTU, NIC, Address, Interface, Topology, mac_of
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
 from podwire.etcd.client import EtcdClient
@@ -310,12 +311,11 @@ def _config(
     site: Prefix,
 ) -> NodeConfig:
     home = root / entry.name
+    nic = Interface(NIC, entry.mac_bytes, MTU, (Address(entry.ip_number, site.length),), "nodes")
+    machine = topology.Machine(entry.name, "node", (nic,), (site.host(1),))
     return NodeConfig(
         name=entry.name,
-        ip=parse_ip(entry.ip),
-        network=site,
-        gateway=site.host(1),
-        site=site,
+        topology=Topology((machine,), (topology.Segment("nodes", (site,)),)),
         host=entry.underlay,
         shared_host=False,
         vxlan_port=entry.vxlan_port,
