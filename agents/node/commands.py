@@ -1,10 +1,10 @@
-"""Runs the commands of ``podwire exec`` and ``podwire shell``, which use the control socket."""
+"""The ``exec`` control method of a node, which ``podwire exec``, ``shell`` and ``ssh`` use."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.control import MAX_FEED_ITEMS
@@ -14,6 +14,7 @@ from podwire.emulator.userland.shell.run import run_command
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
 
+    from podwire.emulator.host.control.node_messages import ExecOutput
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.userland.shell.context import ShellContext
 
@@ -25,7 +26,7 @@ STYLES: Final = ("modern", "2018", "2017")
 class _Output:
     """One of a command's two output streams, as chunks for the caller."""
 
-    def __init__(self, queue: asyncio.Queue[dict[str, Any]], descriptor: int) -> None:
+    def __init__(self, queue: asyncio.Queue[ExecOutput], descriptor: int) -> None:
         self._queue = queue
         self._descriptor = descriptor
         self._buffer = bytearray()
@@ -44,7 +45,7 @@ class _Output:
 class _Editing:
     """Asks the caller to let its user edit a text."""
 
-    def __init__(self, queue: asyncio.Queue[dict[str, Any]]) -> None:
+    def __init__(self, queue: asyncio.Queue[ExecOutput]) -> None:
         self._queue = queue
         self._answers: asyncio.Queue[bytes | None] = asyncio.Queue()
 
@@ -69,21 +70,15 @@ class NodeCommands:
         self._era = era
         self._make_context = make_context
 
-    async def exec(self, call: Call) -> AsyncGenerator[object, None]:
-        """``{"argv": [...], "style": ...}``: yields ``{"fd", "data"}`` chunks, then ``{"exit"}``.
-
-        The caller may send ``{"signal": "INT"}`` and ``{"stdin": bytes}`` (empty bytes end the
-        input).  ``{"taken": length}`` is yielded when the command can read more input.  With
-        ``prompts`` a shell yields ``{"prompt": text}`` when it waits for a line.  With ``edits`` an
-        editor yields ``{"edit": name, "program", "data"}``, and waits for ``{"edited": bytes}``.
-        """
+    async def exec(self, call: Call) -> AsyncGenerator[ExecOutput, None]:
+        """Serve ``NodeClient.exec``."""
         argv = call.param("argv", list)
         style = call.param("style", str, "") or self._era
         if not argv or not all(isinstance(word, str) for word in argv):
             raise UsageError("exec: parameter 'argv' must be a non-empty list of strings")
         if style not in STYLES:
             raise UsageError(f"exec: unknown style {style!r} (available: {', '.join(STYLES)})")
-        queue: asyncio.Queue[dict[str, Any]] = asyncio.Queue(MAX_PENDING_CHUNKS)
+        queue: asyncio.Queue[ExecOutput] = asyncio.Queue(MAX_PENDING_CHUNKS)
         out, err = _Output(queue, 1), _Output(queue, 2)
         stdin = Pipe()
         context = self._make_context(stdout=out, stderr=err, stdin=stdin.reader, era=style)
@@ -123,7 +118,7 @@ async def _feed(
     call: Call,
     context: ShellContext,
     stdin: Pipe,
-    replies: asyncio.Queue[dict[str, Any]],
+    replies: asyncio.Queue[ExecOutput],
     editing: _Editing,
 ) -> None:
     """Pass signals on at once, and input as fast as the command reads it."""
@@ -144,7 +139,7 @@ async def _feed(
 
 
 async def _write_stdin(
-    chunks: asyncio.Queue[bytes], stdin: Pipe, replies: asyncio.Queue[dict[str, Any]]
+    chunks: asyncio.Queue[bytes], stdin: Pipe, replies: asyncio.Queue[ExecOutput]
 ) -> None:
     while data := await chunks.get():
         stdin.write(data)

@@ -1,9 +1,10 @@
-"""Packet captures and traces of a node, over its control socket."""
+"""The control methods of a node for packet captures and traces."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Final, cast
 
 from podwire.agents.node import probes
 from podwire.agents.node.probes import Probe
@@ -16,6 +17,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
     from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.control.node_messages import (
+        CaptureChunk,
+        Namespace,
+        PlannedProbe,
+        ProbeOutcome,
+        Step,
+    )
     from podwire.emulator.host.sockets.control import Call, Handler
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.sock.ping import PingSocket
@@ -51,14 +59,8 @@ class Observer:
             NodeMethod.TRACE_COLLECT: self.trace_collect,
         }
 
-    async def capture(self, call: Call) -> AsyncGenerator[object, None]:
-        """``{"netns", "device", "count"}``: yields ``{"data": pcapng, "packets", "dropped"}``.
-
-        The first item also has ``listening``, the last one ``gone`` if the device was removed.
-        With count 0 it ends with the call, or when the caller feeds it anything: then all frames
-        until that moment have been yielded.  ``dropped`` counts frames lost because the caller was
-        slow.
-        """
+    async def capture(self, call: Call) -> AsyncGenerator[CaptureChunk, None]:
+        """Serve ``NodeClient.capture``."""
         kernel = self._kernel
         ns = kernel.netns(call.param("netns", str, "") or kernel.root.name)
         device = call.param("device", str)
@@ -115,8 +117,8 @@ class Observer:
             ending.cancel()
             handle.close()
 
-    async def netns(self, call: Call) -> list[dict[str, Any]]:
-        """Return each namespace as ``{"name", "addresses", "devices"}``, the node's own first."""
+    async def netns(self, call: Call) -> list[Namespace]:
+        """Serve ``NodeClient.netns``."""
         kernel = self._kernel
         spaces = [kernel.root] + [
             kernel.netns(name) for name in kernel.netns_names() if name != kernel.root.name
@@ -131,11 +133,7 @@ class Observer:
         ]
 
     async def routes_to(self, call: Call) -> dict[str, list[str]]:
-        """``{"addresses"}``: the destinations of the node's routes to each, most specific first.
-
-        The default route is 0.0.0.0/0.  Blackholes are part of it: with them a node says that it
-        has a network.
-        """
+        """Serve ``NodeClient.routes_to``."""
         routes = self._kernel.root.routes()
         found: dict[str, list[str]] = {}
         for address in call.param("addresses", list):
@@ -145,8 +143,8 @@ class Observer:
             found[address] = [f"{format_ip(dst.network)}/{dst.length}" for dst in ordered]
         return found
 
-    async def probe_plan(self, call: Call) -> dict[str, Any]:
-        """``{"src", "dst", "port", "udp"}``: returns a probe to trace; port 0 means a ping."""
+    async def probe_plan(self, call: Call) -> PlannedProbe:
+        """Serve ``NodeClient.probe_plan``."""
         request = {
             "src": call.param("src", str),
             "dst": call.param("dst", str),
@@ -163,14 +161,14 @@ class Observer:
             sock = ns.sockets.ping_open()
             self._pings[sock.ident] = sock
             probe = probes.plan(request, self._env.rng, sock)
-        return {**_as_dict(probe), "description": probe.description}
+        return cast("PlannedProbe", {**asdict(probe), "description": probe.description})
 
     async def trace_arm(self, call: Call) -> None:
-        """``{"probe"}``: record what happens to it on this node from now on."""
+        """Serve ``NodeClient.trace_arm``."""
         self._trace = self._kernel.trace_arm(_probe_of(call).filter())
 
-    async def probe(self, call: Call) -> dict[str, Any]:
-        """``{"probe", "timeout_s"}``: send it; returns ``{"ok", "text"}``."""
+    async def probe(self, call: Call) -> ProbeOutcome:
+        """Serve ``NodeClient.probe``."""
         probe = _probe_of(call)
         timeout_s = float(call.param("timeout_s", float, 1.0))
         ns = probes.namespace_of(self._kernel, parse_ip(probe.src))
@@ -189,22 +187,18 @@ class Observer:
                 result = await probes.send_ping(sock, probe, timeout_s)
             finally:
                 sock.close()
-        return result._asdict()
+        return {"ok": result.ok, "text": result.text, "answered": result.answered}
 
-    async def trace_collect(self, call: Call) -> list[dict[str, Any]]:
-        """Return the steps since ``trace_arm``, each as a dict, and stop tracing."""
+    async def trace_collect(self, call: Call) -> list[Step]:
+        """Serve ``NodeClient.trace_collect``."""
         trace, self._trace = self._trace, None
         if trace is None:
             return []
         trace.disarm()
-        return [step._asdict() for step in trace.take()]
+        return [cast("Step", step._asdict()) for step in trace.take()]
 
 
 def _probe_of(call: Call) -> Probe:
     value = dict(call.param("probe", dict))
     value.pop("description", None)
     return Probe.parse(value)
-
-
-def _as_dict(probe: Probe) -> dict[str, Any]:
-    return {name: getattr(probe, name) for name in Probe.__slots__}

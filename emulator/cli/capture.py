@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import signal
 import sys
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import (
@@ -17,7 +17,7 @@ from podwire.emulator.cli.running_cluster import (
 )
 from podwire.emulator.cluster.client.pod_names import find_pod
 from podwire.emulator.cluster.client.status import check_api_server
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
@@ -25,6 +25,8 @@ from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
+
+    from podwire.emulator.host.control.node_messages import Namespace
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -72,8 +74,8 @@ def run(args: argparse.Namespace) -> int:
 async def _run(args: argparse.Namespace) -> int:
     path = await node_socket(args, args.node)
     ip = await _pod_ip(args) if args.pod else ""
-    async with ControlClient(path) as client:
-        netns = _netns(args, ip, await client.call("netns"))
+    async with NodeClient(path) as client:
+        netns = _netns(args, ip, await client.netns())
         with _open(args.write) as file:
             return await _capture(client, args, netns, file)
 
@@ -107,7 +109,7 @@ async def _pod_ip(args: argparse.Namespace) -> str:
     return str(ip)
 
 
-def _netns(args: argparse.Namespace, pod_ip: str, spaces: list[dict[str, Any]]) -> str:
+def _netns(args: argparse.Namespace, pod_ip: str, spaces: list[Namespace]) -> str:
     """The name of the network namespace; raises UsageError if it or the interface is missing."""
     root = spaces[0]
     if pod_ip:
@@ -128,7 +130,7 @@ def _netns(args: argparse.Namespace, pod_ip: str, spaces: list[dict[str, Any]]) 
         raise UsageError(
             f"{where} has no interface {args.interface!r} (available: {', '.join(devices)})"
         )
-    return str(found[0]["name"])
+    return found[0]["name"]
 
 
 def _open(name: str) -> contextlib.AbstractContextManager[BinaryIO]:
@@ -140,9 +142,7 @@ def _open(name: str) -> contextlib.AbstractContextManager[BinaryIO]:
         raise UsageError(f"{name}: {error.strerror}") from None
 
 
-async def _capture(
-    client: ControlClient, args: argparse.Namespace, netns: str, file: BinaryIO
-) -> int:
+async def _capture(client: NodeClient, args: argparse.Namespace, netns: str, file: BinaryIO) -> int:
     task = asyncio.current_task()
     assert task is not None
     loop = asyncio.get_running_loop()
@@ -158,7 +158,7 @@ async def _capture(
     packets = dropped = 0
     gone = False
     try:
-        stream = client.stream("capture", netns=netns, device=args.interface, count=args.count)
+        stream = client.capture(netns, args.interface, args.count)
         async with contextlib.aclosing(stream):
             async for item in stream:
                 file.write(item["data"])

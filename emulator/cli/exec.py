@@ -8,21 +8,24 @@ import os
 import signal
 import sys
 import threading
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cli.editor import edit_text, has_terminal
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import AsyncIterator
 
+    from podwire.emulator.host.control.node_messages import ExecInput
+
 # Standard input is read in chunks, of the size of a pipe's buffer.  So many of them may be sent to
 # the command before it has read them.
 READ_BYTES: Final = 65536
 MAX_UNREAD_CHUNKS: Final = 16
-NO_INPUT: Final = {"stdin": b""}
+NO_INPUT: Final[ExecInput] = {"stdin": b""}
+INTERRUPT: Final[ExecInput] = {"signal": "INT"}
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -46,12 +49,12 @@ def run(args: argparse.Namespace) -> int:
 
 async def _run(args: argparse.Namespace) -> int:
     path = await node_socket(args, args.node, hint="; for a pod, use 'kubectl exec'")
-    async with ControlClient(path) as client:
+    async with NodeClient(path) as client:
         return await run_on_node(client, args.argv, args.style, stdin=args.stdin)
 
 
 async def run_on_node(
-    client: ControlClient, argv: list[str], style: str, *, stdin: bool = False
+    client: NodeClient, argv: list[str], style: str, *, stdin: bool = False
 ) -> int:
     """Run a command on the node, print its output, and return its exit code.
 
@@ -59,7 +62,7 @@ async def run_on_node(
     empty.
     """
     loop = asyncio.get_running_loop()
-    to_node: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
+    to_node: asyncio.Queue[ExecInput] = asyncio.Queue()
     free_chunks = threading.Semaphore(MAX_UNREAD_CHUNKS)
     # sys.stdin is None if it was closed.
     if stdin and sys.stdin is not None:
@@ -67,35 +70,31 @@ async def run_on_node(
     else:
         to_node.put_nowait(NO_INPUT)
 
-    async def feed() -> AsyncIterator[object]:
+    async def feed() -> AsyncIterator[ExecInput]:
         while True:
             yield await to_node.get()
 
-    loop.add_signal_handler(signal.SIGINT, to_node.put_nowait, {"signal": "INT"})
+    loop.add_signal_handler(signal.SIGINT, to_node.put_nowait, INTERRUPT)
     code = 0
     try:
-        stream = client.stream(
-            "exec", feed=feed(), argv=argv, style=style, edits=has_terminal() and not stdin
-        )
+        stream = client.exec(argv, feed(), style=style, edits=has_terminal() and not stdin)
         async with contextlib.aclosing(stream):
             async for item in stream:
                 if "taken" in item:
                     free_chunks.release()
-                    continue
-                if "exit" in item:
+                elif "exit" in item:
                     code = item["exit"]
-                    continue
-                if "edit" in item:
+                elif "edit" in item:
                     # Ctrl-C is the editor's meanwhile.
                     loop.remove_signal_handler(signal.SIGINT)
                     signal.signal(signal.SIGINT, signal.SIG_IGN)
                     edited = edit_text(item["program"], item["edit"], item["data"])
-                    loop.add_signal_handler(signal.SIGINT, to_node.put_nowait, {"signal": "INT"})
+                    loop.add_signal_handler(signal.SIGINT, to_node.put_nowait, INTERRUPT)
                     to_node.put_nowait({"edited": edited})
-                    continue
-                target = sys.stderr if item["fd"] == 2 else sys.stdout
-                target.buffer.write(item["data"])
-                target.flush()
+                elif "fd" in item:
+                    target = sys.stderr if item["fd"] == 2 else sys.stdout
+                    target.buffer.write(item["data"])
+                    target.flush()
     finally:
         loop.remove_signal_handler(signal.SIGINT)
     return code
@@ -103,7 +102,7 @@ async def run_on_node(
 
 def _read_input(
     loop: asyncio.AbstractEventLoop,
-    to_node: asyncio.Queue[dict[str, Any]],
+    to_node: asyncio.Queue[ExecInput],
     free_chunks: threading.Semaphore,
 ) -> None:
     """Put chunks of standard input into ``to_node``, and an empty one at the end.
@@ -118,7 +117,8 @@ def _read_input(
             while True:
                 free_chunks.acquire()
                 data = os.read(descriptor, READ_BYTES)
-                loop.call_soon_threadsafe(to_node.put_nowait, {"stdin": data})
+                message: ExecInput = {"stdin": data}
+                loop.call_soon_threadsafe(to_node.put_nowait, message)
                 if not data:
                     return
 

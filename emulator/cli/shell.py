@@ -9,18 +9,20 @@ import signal
 import socket
 import sys
 import threading
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cli.editor import edit_text
 from podwire.emulator.cli.exec import run_on_node
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.userland.shell.context import END_OF_INPUT, INTERRUPT
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import AsyncIterator
     from types import FrameType
+
+    from podwire.emulator.host.control.node_messages import EditRequest, ExecInput
 
 ARGV: Final = ["sh"]
 # The time after which a signal that the main thread has not noticed is sent again.
@@ -60,7 +62,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _script(path: str, style: str) -> int:
-    async with ControlClient(path) as client:
+    async with NodeClient(path) as client:
         return await run_on_node(client, ARGV, style, stdin=True)
 
 
@@ -80,11 +82,11 @@ class _Session:
         self._style = style
         # Prompts of the shell, and texts to edit; the last item is the shell's exit code or the
         # error that ended the session.
-        self._prompts: queue.SimpleQueue[str | dict[str, Any] | int | BaseException] = (
+        self._prompts: queue.SimpleQueue[str | EditRequest | int | BaseException] = (
             queue.SimpleQueue()
         )
         self._loop = asyncio.new_event_loop()
-        self._to_node: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
+        self._to_node: asyncio.Queue[ExecInput] = asyncio.Queue()
         # A line is being read; a command wants it, which may end before it comes; Ctrl-C came while
         # no line was being read.
         self._reading = False
@@ -122,7 +124,7 @@ class _Session:
             signal.signal(WITHDRAWAL, before_withdrawal)
             signal.set_wakeup_fd(before_fd)
 
-    def _edit(self, wanted: dict[str, Any]) -> None:
+    def _edit(self, wanted: EditRequest) -> None:
         """Open a text in an editor, which has the terminal meanwhile, and Ctrl-C."""
         before = signal.signal(signal.SIGINT, signal.SIG_IGN)
         try:
@@ -153,7 +155,7 @@ class _Session:
         """Whether the command that asked for a line has ended: the shell wants something else."""
         return self._for_command and not self._prompts.empty()
 
-    def _ask(self, wanted: str | dict[str, Any] | int | BaseException) -> None:
+    def _ask(self, wanted: str | EditRequest | int | BaseException) -> None:
         """Called in the session's thread: hand the main thread what it must do next."""
         self._prompts.put(wanted)
         if self._for_command:
@@ -173,7 +175,7 @@ class _Session:
                 signal.pthread_kill(threading.main_thread().ident or 0, number)
         self._loop.add_reader(self._wakeup, self._signal_came)
 
-    def _read_line(self, prompt: str) -> dict[str, Any] | None:
+    def _read_line(self, prompt: str) -> ExecInput | None:
         """Read a line from the terminal.
 
         Ctrl-C discards the typed line; if a command reads the input (no prompt), it ends the
@@ -202,7 +204,7 @@ class _Session:
             self._for_command = False
         return None if line is None else {"stdin": f"{line}\n".encode()}
 
-    def _send(self, item: dict[str, Any]) -> None:
+    def _send(self, item: ExecInput) -> None:
         # The loop is closed if the shell has ended meanwhile.
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._to_node.put_nowait, item)
@@ -216,15 +218,14 @@ class _Session:
             self._ask(error)
 
     async def _run_shell(self) -> int:
-        async def feed() -> AsyncIterator[object]:
+        async def feed() -> AsyncIterator[ExecInput]:
             while True:
                 yield await self._to_node.get()
 
         code = 0
         self._loop.add_reader(self._wakeup, self._signal_came)
-        parameters = {"argv": ARGV, "style": self._style, "prompts": True, "edits": True}
-        async with ControlClient(self._path) as client:
-            stream = client.stream("exec", feed=feed(), **parameters)
+        async with NodeClient(self._path) as client:
+            stream = client.exec(ARGV, feed(), style=self._style, prompts=True, edits=True)
             async with contextlib.aclosing(stream):
                 async for item in stream:
                     if "prompt" in item:

@@ -20,7 +20,8 @@ from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.compare import counters
 from podwire.emulator.compare.cluster import Pod
 from podwire.emulator.compare.story import PAUSE_S, play
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
@@ -91,8 +92,8 @@ async def _running(contestant: Contestant, nodes: int) -> AsyncIterator[dict[str
     }
     try:
         await _podwire("up", "-", "--detach", "--with-parent", text=json.dumps(spec))
-        async with ControlClient(str(ClusterDirectory(name).supervisor_socket)) as supervisor:
-            status: dict[str, Any] = await supervisor.call("status")
+        async with SupervisorClient(ClusterDirectory(name).supervisor_socket) as supervisor:
+            status = await supervisor.status()
         yield status
     finally:
         await _podwire("down", "--name", name)
@@ -126,7 +127,7 @@ class _ProcessCluster:
         self._contestant = contestant
         self._change_cuts = change_cuts
         self._by_name = {node["name"]: node for node in status["nodes"]}
-        self._clients: dict[str, ControlClient] = {}
+        self._clients: dict[str, NodeClient] = {}
         self._stack = contextlib.AsyncExitStack()
         self._requests = asyncio.Semaphore(MAX_REQUESTS)
         self._loss: tuple[Cut, ...] = ()
@@ -140,7 +141,7 @@ class _ProcessCluster:
         config = KubeConfig.from_file(self._status["kubeconfig"])
         self._api = await self._stack.enter_async_context(RestClient(config))
         self._supervisor = await self._stack.enter_async_context(
-            ControlClient(str(ClusterDirectory(name).supervisor_socket))
+            SupervisorClient(ClusterDirectory(name).supervisor_socket)
         )
         for node in self.nodes[:-1]:
             await self._connect(node)
@@ -150,7 +151,7 @@ class _ProcessCluster:
         await self._stack.aclose()
 
     async def _connect(self, node: str) -> None:
-        client = ControlClient(self._by_name[node]["control"])
+        client = NodeClient(self._by_name[node]["control"])
         self._clients[node] = await self._stack.enter_async_context(client)
 
     async def prepare(self, loss_percent: int, rng: random.Random) -> None:
@@ -178,8 +179,10 @@ class _ProcessCluster:
 
     async def _run(self, node: str, *argv: str) -> str:
         async with self._requests:
-            chunks = [chunk async for chunk in self._clients[node].stream("exec", argv=list(argv))]
-        return b"".join(chunk["data"] for chunk in chunks if chunk.get("fd") == 1).decode()
+            chunks = [chunk async for chunk in self._clients[node].exec(argv)]
+        return b"".join(
+            chunk["data"] for chunk in chunks if "fd" in chunk and chunk["fd"] == 1
+        ).decode()
 
     # -- what the story does -----------------------------------------------------------------------
 
@@ -190,15 +193,15 @@ class _ProcessCluster:
         await asyncio.sleep(seconds)
 
     async def start(self, node: str) -> None:
-        await self._supervisor.call("heal", role=node)
+        await self._supervisor.heal(node)
         await self._connect(node)
         await self._count(node)
 
     async def crash(self, node: str) -> None:
-        await self._supervisor.call("fail", role=node, fault="crash")
+        await self._supervisor.fail(node, "crash")
 
     async def power_off(self, node: str) -> None:
-        await self._supervisor.call("fail", role=node, fault="poweroff")
+        await self._supervisor.fail(node, "poweroff")
 
     async def cut(self, one: str, other: str) -> None:
         broken = Cut((one,), (other,))
@@ -245,12 +248,12 @@ class _ProcessCluster:
         client = self._clients[source.node]
         sender = source.ip or self._by_name[source.node]["ip"]
         async with self._requests:
-            probe = await client.call("probe_plan", src=sender, dst=ip, port=0)
-            answer = await client.call("probe", probe=probe, timeout_s=timeout_s)
+            probe = await client.probe_plan(sender, ip, 0)
+            answer = await client.probe(probe, timeout_s)
         return bool(answer["ok"])
 
     async def has_way(self, node: str, pod: Pod) -> bool:
-        reaches = await self._clients[node].call("reaches", node=pod.node)
+        reaches = await self._clients[node].reaches(pod.node)
         if reaches is not None:
             return bool(reaches)
         route = await self._run(node, "ip", "route", "get", pod.ip)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.single_error import single_error
@@ -13,27 +13,19 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
 from podwire.emulator.testing.observed import CapturedPacket
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator
+    from collections.abc import AsyncGenerator
 
-
-class Control(Protocol):
-    """The control socket of a node, as far as captures need it."""
-
-    async def call(self, method: str, **params: Any) -> Any: ...
-
-    def stream(
-        self, method: str, *, feed: AsyncIterator[Any] | None = None, **params: Any
-    ) -> AsyncGenerator[Any, None]: ...
+    from podwire.emulator.host.control.node import NodeClient
 
 
 @contextlib.asynccontextmanager
 async def capture(
-    client: Control, address: str, device: str
+    client: NodeClient, address: str, device: str
 ) -> AsyncGenerator[list[CapturedPacket]]:
     """Collect the IP packets at a device of the namespace that has ``address``."""
     packets: list[CapturedPacket] = []
     listening, ended = asyncio.Event(), asyncio.Event()
-    spaces = await client.call("netns")
+    spaces = await client.netns()
     found = next((space for space in spaces if address in space["addresses"]), None)
     if found is None or device not in found["devices"]:
         devices = ", ".join(found["devices"]) if found else "none"
@@ -44,8 +36,7 @@ async def capture(
         yield "end"
 
     async def collect() -> None:
-        fields = {"netns": found["name"], "device": device, "count": 0}
-        stream = client.stream("capture", feed=end(), **fields)
+        stream = client.capture(found["name"], device, stop=end())
         async with contextlib.aclosing(stream):
             async for item in stream:
                 listening.set()

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.observed import Completed
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
+    from podwire.emulator.host.control.node_messages import ExecInput
     from podwire.emulator.kube.client.rest import RestClient
 
 # With the fifth version a client can end the input.
@@ -71,7 +72,7 @@ def _exit_code(status: dict[str, Any]) -> int:
 async def run_on_node(control: str, argv: Sequence[str], *, stdin: str = "") -> Completed:
     """Run a command as ``podwire exec`` does."""
 
-    async def feed() -> AsyncIterator[object]:
+    async def feed() -> AsyncIterator[ExecInput]:
         if stdin:
             yield {"stdin": stdin.encode()}
         yield {"stdin": b""}
@@ -79,13 +80,14 @@ async def run_on_node(control: str, argv: Sequence[str], *, stdin: str = "") -> 
 
     output = {1: bytearray(), 2: bytearray()}
     code = 0
-    async with ControlClient(control) as client:
-        stream = client.stream("exec", feed=feed(), argv=list(argv))
+    async with NodeClient(control) as client:
+        stream = client.exec(argv, feed())
         async with contextlib.aclosing(stream):
             async for item in stream:
                 if "fd" in item:
                     output[item["fd"]] += item["data"]
-                code = item.get("exit", code)
+                elif "exit" in item:
+                    code = item["exit"]
     return _completed(code, output[1], output[2])
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.links import read_cuts
 from podwire.emulator.cluster.client.status import fetch_status
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import EVENTS, PODS
@@ -91,8 +91,8 @@ def _last(events: list[Object]) -> list[str]:
 
 
 async def _drops(node: Object) -> list[str]:
-    async with ControlClient(node["control"]) as client:
-        answer = await client.call("status")
+    async with NodeClient(node["control"]) as client:
+        answer = await client.status()
     found = [f"{node['name']}: {count} × {cause}" for cause, count in answer["drops"].items()]
     return found + [f"{node['name']}: {fault}" for fault in answer["faults"]]
 

@@ -38,8 +38,8 @@ class Node:
     async def __aexit__(self, *_: object) -> None:
         pass
 
-    async def call(self, method: str) -> dict[str, list[str]]:
-        return {"status": {"waiting_for": ["flanneld", "kubelet"]}}[method]
+    async def status(self) -> dict[str, list[str]]:
+        return {"waiting_for": ["flanneld", "kubelet"]}
 
 
 def start(folder: Path, roles: tuple[str, ...], steps: list[starting.Step]) -> float:
@@ -62,7 +62,7 @@ def start(folder: Path, roles: tuple[str, ...], steps: list[starting.Step]) -> f
 
 @pytest.fixture(autouse=True)
 def _nodes_answer(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(starting, "ControlClient", Node)
+    monkeypatch.setattr(starting.Start, "_control", lambda _, role: Node(role))
 
 
 def test_it_lasts_as_long_as_roles_come(tmp_path: Path) -> None:

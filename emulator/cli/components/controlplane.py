@@ -6,6 +6,7 @@ import dataclasses
 import os
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.base.control_methods import ServerMethod
 from podwire.emulator.cli.components.single_role import (
     add_cluster_options,
     check_ip,
@@ -72,7 +73,7 @@ async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) ->
     async def status(call: Call) -> dict[str, Any]:
         return {**status_of(plan), "ready": serving}
 
-    control = ControlServer({"status": status}, env.log)
+    control = ControlServer({ServerMethod.STATUS: status}, env.log)
     try:
         env.log.info("using etcd at %s", ", ".join(plan.etcd_endpoints))
         await control.listen(str(plan.socket("controlplane")))

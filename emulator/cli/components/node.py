@@ -20,7 +20,7 @@ from podwire.emulator.cli.components.single_role import (
 )
 from podwire.emulator.cluster.client.status import ANSWER_TIMEOUT_S
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec, check_node_name
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
@@ -183,9 +183,9 @@ async def check_network(plan: ClusterPlan) -> None:
     try:
         async with (
             asyncio.timeout(ANSWER_TIMEOUT_S),
-            ControlClient(str(plan.socket("controlplane"))) as client,
+            ServerClient(plan.socket("controlplane")) as client,
         ):
-            theirs = (await client.call("status")).get("network")
+            theirs = (await client.status()).get("network")
     except (PodwireError, TimeoutError):
         return
     if theirs != (ours := plan.spec.network.name):

@@ -106,7 +106,7 @@ def delete(name: str) -> None:
     """Remove a running or stopped cluster with all its files."""
     directory = ClusterDirectory(name)
     has_images = (directory.path / NODE_IMAGES).exists()
-    end_cluster(directory, "down")
+    end_cluster(directory)
     directory.remove_leftovers()
     directory.remove_kept_logs()
     if has_images:

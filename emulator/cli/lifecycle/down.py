@@ -22,7 +22,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(args: argparse.Namespace) -> int:
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
-    if end_cluster(directory, "down"):
+    if end_cluster(directory):
         result = "is down"
     elif own_entries(directory.path):
         result = "was not running; removed its files"
@@ -37,8 +37,8 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def end_cluster(directory: ClusterDirectory, method: str) -> bool:
-    """Call ``method`` of the cluster's supervisor and wait for its end; False if none runs.
+def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
+    """Stop the cluster, with ``keep`` of its state, and wait; False if it is not running.
 
     Raises UsageError if the roles were started one by one.
     """
@@ -51,7 +51,7 @@ def end_cluster(directory: ClusterDirectory, method: str) -> bool:
             "terminal (Ctrl-C), then run 'podwire down' to remove their files"
         )
     try:
-        run_async(stop(directory, method))
+        run_async(stop(directory, keep=keep))
     except TimeoutError:
         raise PodwireError(f"cluster {name!r} did not stop within {DOWN_TIMEOUT_S:.0f} s") from None
     return True

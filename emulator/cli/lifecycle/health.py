@@ -12,10 +12,11 @@ from urllib.parse import urlsplit
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.client import ServerClient
+from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
     from pathlib import Path
 
 # An answer takes milliseconds, but some seconds if there are more busy processes than cores.
@@ -62,9 +63,8 @@ async def write_fault(status: dict[str, Any]) -> str:
 async def _etcd_faults(control: Path) -> list[str] | None:
     # An etcd that an earlier version started has no control socket.
     with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(control)) as client:
-            faults: list[str] = (await client.call("status"))["faults"]
-            return faults
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), ServerClient(control) as client:
+            return (await client.status())["faults"]
     return None
 
 
@@ -84,14 +84,14 @@ def disk_faults(directory: str) -> list[str]:
     return []
 
 
-async def _probe(role: dict[str, Any]) -> dict[str, Any] | None:
+async def _probe(role: dict[str, Any]) -> Mapping[str, object] | None:
     """The status a node reports, empty for other roles; None if the role does not answer."""
-    answer: dict[str, Any] = {}
+    answer: Mapping[str, object] = {}
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
             if "control" in role:
-                async with ControlClient(role["control"]) as client:
-                    answer = await client.call("status")
+                async with NodeClient(role["control"]) as client:
+                    answer = await client.status()
             elif "server" in role:
                 host = urlsplit(role["server"]).netloc
                 await _ask(role["server"], f"GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())

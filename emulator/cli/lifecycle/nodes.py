@@ -18,7 +18,7 @@ from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from podwire.emulator.host.sockets.control import ControlClient
+    from podwire.emulator.host.control.supervisor import SupervisorClient
     from podwire.emulator.kube.client.rest import RestClient
 
     Object = dict[str, Any]
@@ -101,12 +101,10 @@ async def _add(args: argparse.Namespace) -> int:
 
 
 async def _join(
-    supervisor: ControlClient, status: Object, name: str, ip: str, following: list[str]
+    supervisor: SupervisorClient, status: Object, name: str, ip: str, following: list[str]
 ) -> str:
     """Add a node and return its name; raises PodwireError as soon as it cannot become ready."""
-    call = asyncio.create_task(
-        supervisor.call("add_node", node=name, ip=ip, following=following), name="nodes.add"
-    )
+    call = asyncio.create_task(supervisor.add_node(name, ip, following), name="nodes.add")
     try:
         async with asyncio.timeout(START_TIMEOUT_S):
             while True:
@@ -173,7 +171,7 @@ async def _remove(args: argparse.Namespace) -> int:
             root = Path(status["directory"], "nodes", name)
             volumes = await mark_volumes(client, in_kubernetes, root) if in_kubernetes else []
             paths = [volume.path for volume in volumes]
-            if warning := await supervisor.call("remove_node", node=name, volumes=paths):
+            if warning := await supervisor.remove_node(name, paths):
                 print(f"warning: {warning}", file=sys.stderr)
             for volume in volumes:
                 print(f"warning: {describe_volume(volume, name, root)}", file=sys.stderr)
@@ -221,7 +219,7 @@ def _cannot_drain(name: str, fault: str) -> str:
 
 
 async def _drain(
-    client: RestClient, supervisor: ControlClient, name: str, node: str
+    client: RestClient, supervisor: SupervisorClient, name: str, node: str
 ) -> list[Object]:
     """Cordon the Kubernetes node ``node`` and evict its pods, as ``kubectl drain`` does.
 
@@ -248,7 +246,7 @@ async def _drain(
             while left := [p for p in await _pods(client, node) if p["metadata"]["uid"] in uids]:
                 if clock() >= check_at:
                     check_at = clock() + FAULT_POLL_S
-                    status = await supervisor.call("status")
+                    status = await supervisor.status()
                     if _is_dead(status, name):
                         return left
                     if fault := _why_unreachable(status, name):

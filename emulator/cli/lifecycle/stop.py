@@ -23,7 +23,7 @@ def run(args: argparse.Namespace) -> int:
     directory = ClusterDirectory(args.name)
     if directory.is_running():
         directory.keep()
-    result = "is stopped" if end_cluster(directory, "stop") else "is not running"
+    result = "is stopped" if end_cluster(directory, keep=True) else "is not running"
     hint = f": {how_to_go_on(directory.path)}" if has_state(directory.path) else ""
     print(f"cluster {args.name!r} {result}{hint}")
     return 0

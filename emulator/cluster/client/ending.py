@@ -1,4 +1,4 @@
-"""Ends a running cluster by its supervisor, also one that is only starting, hangs or is stuck."""
+"""Stops a running cluster through its supervisor, even one that is starting or stuck."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.supervisor.watched_process import WatchedProcess, is_suspended
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.supervisor import SupervisorClient
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -25,20 +25,20 @@ ANSWER_TIMEOUT_S: Final = 1.0
 STUCK_AFTER_S: Final = 3.0
 
 
-async def begin_to_stop(directory: ClusterDirectory, method: str = "down") -> bool:
-    """Tell the supervisor to end the cluster; False if it does not listen."""
+async def begin_to_stop(directory: ClusterDirectory, *, keep: bool = False) -> bool:
+    """Request the shutdown, with ``keep`` of the state; False if no supervisor listens."""
     with contextlib.suppress(PodwireError, TimeoutError):
         async with (
             asyncio.timeout(ANSWER_TIMEOUT_S),
-            ControlClient(str(directory.supervisor_socket)) as client,
+            SupervisorClient(directory.supervisor_socket) as client,
         ):
-            await client.call(method)
+            await (client.stop() if keep else client.down())
             return True
     return False
 
 
-async def stop(directory: ClusterDirectory, method: str = "down") -> None:
-    """Return when no process of the cluster is left."""
+async def stop(directory: ClusterDirectory, *, keep: bool = False) -> None:
+    """Stop the cluster and wait until all its processes have exited."""
     loop = asyncio.get_running_loop()
     kill_at = loop.time() + STUCK_AFTER_S
     requested = has_ended = False
@@ -49,7 +49,7 @@ async def stop(directory: ClusterDirectory, method: str = "down") -> None:
                 os.kill(holder, signal.SIGCONT)
             if not requested:
                 # A supervisor that is starting does not listen yet; one that is ending, no more.
-                requested = await begin_to_stop(directory, method)
+                requested = await begin_to_stop(directory, keep=keep)
             is_stuck = not requested and directory.supervisor_socket.exists()
             if is_stuck and holder is not None and loop.time() > kill_at:
                 # The other processes notice it and end by themselves.
@@ -61,7 +61,7 @@ async def stop(directory: ClusterDirectory, method: str = "down") -> None:
 
 
 async def _until_ended(pid: int) -> bool:
-    """Wait for the end of a process, for ENDING_POLL_S at most; True if it may have ended."""
+    """Wait up to ENDING_POLL_S for a process to exit; True if it may have exited."""
     process, loop, ended = WatchedProcess(pid), asyncio.get_running_loop(), asyncio.Event()
     descriptors = process.descriptors()  # none where the system cannot tell
     try:

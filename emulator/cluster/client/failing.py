@@ -113,7 +113,7 @@ async def fail(status: dict[str, Any], name: str, fault: str, delay_s: float = 0
 
 async def _fail_machine(status: dict[str, Any], name: str, fault: str, delay_s: float) -> None:
     async with supervisor_of(status) as supervisor:
-        await supervisor.call("fail", role=name, fault=fault, delay_s=float(delay_s))
+        await supervisor.fail(name, fault, delay_s)
 
 
 @contextlib.asynccontextmanager

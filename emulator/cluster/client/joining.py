@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgpack
 
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, request_frame
+from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_folder
@@ -38,7 +39,7 @@ class Connection:
         self.node = path.name.removesuffix(CONTROL_SUFFIX)
         self._socket = socket.socket(socket.AF_UNIX)
         self._socket.connect(str(path))
-        self._socket.sendall(request_frame("join", {"pod": pod, "owns": owns}))
+        self._socket.sendall(request_frame(NodeUpgrade.JOIN, {"pod": pod, "owns": owns}))
 
     def fileno(self) -> int:
         """Readable when there is an answer, and later when the network is gone."""

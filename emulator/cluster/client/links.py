@@ -14,7 +14,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
 from podwire.emulator.cluster.state.directory import CUTS
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
@@ -92,8 +92,8 @@ async def change_cuts(status: dict[str, Any], change: Callable[[Cuts], Cuts]) ->
 async def _tell(node: dict[str, Any]) -> None:
     # A node that does not answer reads the file when it starts again.
     with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(TELL_TIMEOUT_S), ControlClient(node["control"]) as client:
-            await client.call("read_cuts")
+        async with asyncio.timeout(TELL_TIMEOUT_S), NodeClient(node["control"]) as client:
+            await client.read_cuts()
 
 
 def check_impairment(**fields: float) -> None:
@@ -245,7 +245,7 @@ async def start_again(status: dict[str, Any], names: Iterable[str]) -> None:
     async with supervisor_of(status) as supervisor:
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
-                calls = (supervisor.call("heal", role=name, healing=names) for name in names)
+                calls = (supervisor.heal(name, names) for name in names)
                 await asyncio.gather(*calls)
         except TimeoutError:
             raise PodwireError(

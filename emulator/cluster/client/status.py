@@ -1,7 +1,7 @@
-"""The status of a running cluster, and its control sockets.
+"""Fetches the status of a running cluster and finds its control sockets.
 
-The status comes from the cluster's supervisor.  If there is none, because the roles were started
-one by one in terminals or containers, it is put together from their control sockets in ``run/``.
+The status comes from the supervisor.  Components that were started separately, in terminals or
+containers, have none: their status is assembled from their control sockets in ``run/``.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.process_faults import describe_fault
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.client import ServerClient
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
@@ -75,8 +77,8 @@ async def fetch_status(name: str) -> dict[str, Any]:
     if not cluster.is_running():
         raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
     try:
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(path)) as client:
-            status: dict[str, Any] = await client.call("status")
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), SupervisorClient(path) as client:
+            status = await client.status()
     except TimeoutError:
         raise PodwireError(_silent_supervisor(cluster)) from None
     # Subcommands such as status, trace and cut then connect to all nodes concurrently.
@@ -99,14 +101,14 @@ def _silent_supervisor(cluster: ClusterDirectory) -> str:
     )
 
 
-def supervisor_of(status: dict[str, Any]) -> ControlClient:
+def supervisor_of(status: dict[str, Any]) -> SupervisorClient:
     """A connection to the supervisor; raises UsageError for roles that were started one by one."""
     if status["supervisor"] is None:
         raise UsageError(
             "the components of this cluster were started separately: stop, suspend (Ctrl-Z) or "
             "start each one in its terminal or container, and add a node with 'podwire node'"
         )
-    return ControlClient(str(ClusterDirectory(status["name"]).supervisor_socket))
+    return SupervisorClient(ClusterDirectory(status["name"]).supervisor_socket)
 
 
 def check_api_server(status: dict[str, Any], *, writes: bool = False) -> None:
@@ -127,8 +129,8 @@ async def check_node(node: dict[str, Any]) -> None:
     if not node["ready"]:
         return  # it may answer all the same, or tells why not
     try:
-        async with asyncio.timeout(HANGING_AFTER_S), ControlClient(node["control"]) as client:
-            await client.call("netns")
+        async with asyncio.timeout(HANGING_AFTER_S), NodeClient(node["control"]) as client:
+            await client.netns()
     except TimeoutError:
         pid = node["pid"]
         raise PodwireError(
@@ -154,7 +156,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
         if status["supervisor"] is None:
             raise UsageError("'laptop' exists only in clusters started with 'podwire up'")
         async with supervisor_of(status) as supervisor:
-            return str(await supervisor.call("laptop"))
+            return await supervisor.laptop()
     names = [entry["name"] for entry in nodes]
     shown = ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
@@ -217,8 +219,7 @@ def _control_sockets(folder: Path) -> list[Path]:
 async def _ask(path: Path) -> dict[str, Any] | None:
     """A role's own status, or None if it does not answer."""
     try:
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(path)) as client:
-            status: dict[str, Any] = await client.call("status")
-            return status
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), ServerClient(path) as client:
+            return dict(await client.status())
     except (PodwireError, OSError):
         return None

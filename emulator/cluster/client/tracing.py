@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -22,7 +22,8 @@ from podwire.emulator.cluster.client.trace_causes import (
 )
 from podwire.emulator.cluster.client.trace_text import last_seen, render
 from podwire.emulator.cluster.supervisor.process_faults import describe_fault, describe_slowness
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.node_messages import ProbeOutcome
 from podwire.emulator.kube.apimachinery.names import port_name
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.agents.node.core.cuts import Cut
+    from podwire.emulator.host.control.node_messages import Namespace, PlannedProbe, Step
     from podwire.emulator.kube.client.resource import Resource
 
 Status = dict[str, Any]
@@ -58,19 +60,23 @@ class Target(NamedTuple):
     port: int
 
 
+class TraceOutcome(ProbeOutcome):
+    """The result of a probe, and the ``cause`` of a failure that its steps do not show."""
+
+    cause: str
+
+
 class Traced(NamedTuple):
     """What became of a probe."""
 
     source: Source
     target: Target
-    # ``description`` is the probe in words.
-    probe: dict[str, Any]
-    # What happened to it, oldest first: ``node``, ``netns``, ``stage``, ``detail``, ``packet``.
-    steps: list[dict[str, Any]]
+    probe: PlannedProbe
+    # Oldest first.
+    steps: list[Step]
     # The pods by the names of their network namespaces.
     pods: dict[str, str]
-    # ``ok``, ``answered`` and ``text``; ``cause`` says why there was none, if steps do not tell.
-    answer: dict[str, Any]
+    answer: TraceOutcome
     # The pod network's comments that a rule is shown without.
     hidden_comments: str
     # Programs that fail and machines that are slow, on purpose.
@@ -119,8 +125,8 @@ async def trace(
         names = await pod_names(client)
         silent = await _silent_nodes(status)
         async with contextlib.AsyncExitStack() as stack:
-            nodes: dict[str, Control] = {
-                node["name"]: await stack.enter_async_context(ControlClient(node["control"]))
+            nodes: dict[str, NodeClient] = {
+                node["name"]: await stack.enter_async_context(NodeClient(node["control"]))
                 for node in status["nodes"]
                 if node["name"] not in silent
             }
@@ -154,12 +160,6 @@ def program_faults(cuts: Iterable[Cut]) -> Iterator[str]:
     return (f"{cut} (podwire heal)" for cut in cuts if cut.program)
 
 
-class Control(Protocol):
-    """The control socket of a node, as far as traces need it."""
-
-    async def call(self, method: str, **params: Any) -> Any: ...
-
-
 async def find_ends(
     client: RestClient, status: Status, source: str, target: str, namespace: str, udp: bool
 ) -> tuple[Source, Target]:
@@ -173,7 +173,7 @@ async def follow(
     status: Status,
     ends: tuple[Source, Target],
     names: dict[str, str],
-    nodes: Mapping[str, Control],
+    nodes: Mapping[str, NodeClient],
     silent: Mapping[str, str],
     cuts: Iterable[Cut],
     udp: bool,
@@ -187,15 +187,11 @@ async def follow(
     begin, end = ends
     if begin.node not in nodes:
         raise PodwireError(silent[begin.node])
-    probe = await nodes[begin.node].call(
-        "probe_plan", src=begin.ip, dst=end.ip, port=end.port, udp=udp
-    )
-    await asyncio.gather(*(node.call("trace_arm", probe=probe) for node in nodes.values()))
-    answer = await nodes[begin.node].call("probe", probe=probe, timeout_s=timeout_s)
-    collected = await asyncio.gather(
-        *(node.call("trace_collect", probe=probe) for node in nodes.values())
-    )
-    spaces = await asyncio.gather(*(node.call("netns") for node in nodes.values()))
+    probe = await nodes[begin.node].probe_plan(begin.ip, end.ip, end.port, udp)
+    await asyncio.gather(*(node.trace_arm(probe) for node in nodes.values()))
+    answer = await nodes[begin.node].probe(probe, timeout_s)
+    collected = await asyncio.gather(*(node.trace_collect() for node in nodes.values()))
+    spaces = await asyncio.gather(*(node.netns() for node in nodes.values()))
     pods = {
         space["name"]: names[ip]
         for part in spaces
@@ -225,7 +221,7 @@ async def follow(
     return Traced(begin, end, probe, steps, pods, {**answer, "cause": cause}, hidden)
 
 
-def _owners(nodes: Iterable[str], spaces: Iterable[list[dict[str, Any]]]) -> dict[str, str]:
+def _owners(nodes: Iterable[str], spaces: Iterable[list[Namespace]]) -> dict[str, str]:
     """The nodes of all addresses, those of pods too."""
     found = zip(nodes, spaces, strict=True)
     return {ip: name for name, part in found for space in part for ip in space["addresses"]}
@@ -247,17 +243,15 @@ async def _silent_nodes(status: Status) -> dict[str, str]:
 
 
 async def _missing_route(
-    nodes: Mapping[str, Control],
-    spaces: Mapping[str, list[dict[str, Any]]],
-    steps: list[dict[str, Any]],
+    nodes: Mapping[str, NodeClient],
+    spaces: Mapping[str, list[Namespace]],
+    steps: list[Step],
 ) -> str:
     """The route that a node on the probe's way lacks, there or back."""
     seen = addresses_of(steps)
     owners = {ip: name for ip, name in _owners(spaces, spaces.values()).items() if ip in seen}
     asked = sorted(({step["node"] for step in steps} | {*owners.values()}) & nodes.keys())
-    answers = await asyncio.gather(
-        *(nodes[name].call("routes_to", addresses=sorted(owners)) for name in asked)
-    )
+    answers = await asyncio.gather(*(nodes[name].routes_to(sorted(owners)) for name in asked))
     return missing_route(dict(zip(asked, answers, strict=True)), owners)
 
 

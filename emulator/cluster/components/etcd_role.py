@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.control_methods import ServerMethod
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.etcd.core.pb import rpc_pb2 as pb
@@ -39,7 +40,7 @@ async def run(plan: ClusterPlan, env: RoleEnv) -> None:
         async def status(_: Call) -> dict[str, Any]:
             return {"faults": faults_of(server.member)}
 
-        control = ControlServer({"status": status}, env.log)
+        control = ControlServer({ServerMethod.STATUS: status}, env.log)
         try:
             await control.listen(str(plan.socket("etcd").with_name(ETCD_SOCKET)))
             await server.serve()

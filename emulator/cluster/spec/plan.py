@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN
+from podwire.emulator.host.control.node_messages import NodeAddress
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
@@ -58,6 +59,12 @@ class NodePlan:
     vxlan_port: int
     carrier_port: int
     kubelet_port: int
+
+    @property
+    def address(self) -> NodeAddress:
+        """What other nodes need to send packets to this one."""
+        spec = self.spec
+        return NodeAddress(spec.name, spec.ip, self.host, self.vxlan_port, self.carrier_port)
 
 
 @dataclass(frozen=True)

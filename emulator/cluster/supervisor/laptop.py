@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
@@ -47,9 +47,5 @@ def laptop_fields(plan: ClusterPlan) -> dict[str, Any]:
 
 async def introduce_nodes(plan: ClusterPlan) -> None:
     """Tell the laptop the names and addresses of the cluster's nodes."""
-    nodes = [
-        [node.spec.name, node.spec.ip, node.host, node.vxlan_port, node.carrier_port]
-        for node in plan.nodes
-    ]
-    async with ControlClient(str(plan.socket(LAPTOP))) as client:
-        await client.call("know_nodes", nodes=nodes)
+    async with NodeClient(plan.socket(LAPTOP)) as client:
+        await client.know_nodes([node.address for node in plan.nodes])

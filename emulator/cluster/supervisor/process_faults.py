@@ -13,10 +13,10 @@ import signal
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Awaitable, Callable, Iterable
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.plan import NodePlan
@@ -60,30 +60,32 @@ async def begin_fault(verb: str, pid: int, control_socket: Path) -> None:
     """Let a process fail.  ``control_socket`` is a node's; other roles have none."""
     if verb == "crash":
         # A node's kernel resets its connections before it dies.
-        await _call(control_socket, "crash")
+        await _call(control_socket, NodeClient.crash)
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, signal.SIGKILL if verb == "crash" else signal.SIGSTOP)
 
 
 async def reset_connections(control_sockets: Iterable[Path], ip: int, died_at: float) -> None:
     """Have nodes reset their TCP connections with a node that died at this monotonic time."""
-    params = {"ip": ip, "died_at": died_at}
-    await asyncio.gather(*(_call(path, "reset_connections", **params) for path in control_sockets))
+    await asyncio.gather(
+        *(_call(path, lambda peer: peer.reset_connections(ip, died_at)) for path in control_sockets)
+    )
 
 
 async def forget_node(control_sockets: Iterable[Path], node: NodePlan) -> None:
     """Tell nodes that one was removed, whose real address another one may get."""
-    entry = [node.spec.name, node.spec.ip, node.host, node.vxlan_port, node.carrier_port]
-    await asyncio.gather(*(_call(path, "forget_node", node=entry) for path in control_sockets))
+    await asyncio.gather(
+        *(_call(path, lambda peer: peer.forget_node(node.address)) for path in control_sockets)
+    )
 
 
 async def give_back(control_socket: Path) -> None:
     """Have a node that is removed give others what it owns in the pod network."""
-    await _call(control_socket, "give_back")
+    await _call(control_socket, NodeClient.give_back)
 
 
-async def _call(control_socket: Path, method: str, **params: object) -> None:
+async def _call(control_socket: Path, call: Callable[[NodeClient], Awaitable[None]]) -> None:
     """Call a node, if it answers."""
     with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), ControlClient(str(control_socket)) as client:
-            await client.call(method, **params)
+        async with asyncio.timeout(ANSWER_TIMEOUT_S), NodeClient(control_socket) as client:
+            await call(client)

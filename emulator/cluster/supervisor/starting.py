@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.spec.cluster_file import ROLES
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -122,10 +122,12 @@ class Start:
     async def _introduce(self) -> None:
         """Tell each node that all are there; returns when they have their routes."""
         # Nodes can connect only when both ends have been told.
-        connecting = await self._ask_all(self._alone(), "all_are_there")
-        await self._ask_all(connecting, "until_connected")
+        connecting = await self._ask_all(self._alone(), NodeClient.all_are_there)
+        await self._ask_all(connecting, NodeClient.until_connected)
 
-    async def _ask_all(self, names: Sequence[str], method: str) -> list[str]:
+    async def _ask_all(
+        self, names: Sequence[str], method: Callable[[NodeClient], Awaitable[bool | None]]
+    ) -> list[str]:
         """Call some at a time; returns those that have answered that they are not done."""
         waiting, unanswered, not_done = iter(names), set(names), list[str]()
 
@@ -135,13 +137,13 @@ class Start:
                 # One that has crashed reads the others when it starts again.
                 with contextlib.suppress(PodwireError, OSError):
                     async with self._control(name) as node:
-                        answer = await node.call(method)
+                        answer = await method(node)
                 if answer:
                     not_done.append(name)
                 elif name in self._roles:
                     self._roles[name].gathers = False
                 unanswered.remove(name)
-                self.got_further(f"{method} of {name}")
+                self.got_further(f"{method.__name__} of {name}")
                 self._wake()
 
         tasks = [asyncio.create_task(ask(), name="start.introduce") for _ in range(TOLD_AT_ONCE)]
@@ -151,8 +153,8 @@ class Start:
             for task in tasks:
                 task.cancel()
 
-    def _control(self, role: str) -> ControlClient:
-        return ControlClient(str(self._plan.socket(role)))
+    def _control(self, role: str) -> NodeClient:
+        return NodeClient(self._plan.socket(role))
 
     def _late(self) -> list[str]:
         """The roles that are not ready, servers first."""
@@ -180,7 +182,7 @@ class Start:
                 # Servers have no control socket, and a node that has just begun has none yet.
                 with contextlib.suppress(PodwireError, OSError):
                     async with asyncio.timeout(ANSWER_S), self._control(name) as node:
-                        lacks = (await node.call("status"))["waiting_for"]
+                        lacks = (await node.status())["waiting_for"]
             self._report(lacks if first == self._late()[:1] else ())
 
     def _stalled(self) -> str:

@@ -72,7 +72,10 @@ class NodeClient(TypedClient):
         return cast("list[Namespace]", await self._call(NodeMethod.NETNS))
 
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
-        """Return the prefixes of the routes that match each address, most specific first."""
+        """Return the prefixes of the routes that match each address, most specific first.
+
+        The default route and blackhole routes are included.
+        """
         routes = await self._call(NodeMethod.ROUTES_TO, addresses=addresses)
         return cast("dict[str, list[str]]", routes)
 

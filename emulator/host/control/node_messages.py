@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, TypedDict
+from typing import NamedTuple, NotRequired, TypedDict, final
 
 
 class NodeStatus(TypedDict):
@@ -58,36 +58,58 @@ class ExecInput(TypedDict, total=False):
     edited: bytes | None
 
 
-class ExecOutput(TypedDict, total=False):
-    """One message from a running command; ``fd``, ``taken``, ``prompt``, ``edit`` or ``exit``."""
+@final
+class Output(TypedDict):
+    """A command's output on descriptor 1 or 2."""
 
-    # Output on descriptor 1 or 2.
     fd: int
     data: bytes
-    # The command has read a chunk of input of this length.
+
+
+@final
+class InputTaken(TypedDict):
+    """The command has read a chunk of input of this length."""
+
     taken: int
-    # A shell waits for a line.
+
+
+@final
+class Prompt(TypedDict):
+    """A shell waits for a line."""
+
     prompt: str
-    # The name of a file to open in the editor ``program``; ``data`` is its text, or None if new.
+
+
+@final
+class EditRequest(TypedDict):
+    """A request to open the file ``edit`` in an editor; ``data`` is None if the file is new."""
+
     edit: str
     program: str
+    data: bytes | None
+
+
+@final
+class Exit(TypedDict):
+    """The last message of a command."""
+
     exit: int
 
 
-class _CaptureChunk(TypedDict):
+ExecOutput = Output | InputTaken | Prompt | EditRequest | Exit
+
+
+class CaptureChunk(TypedDict):
+    """A part of a pcapng file."""
+
     data: bytes
     packets: int
     # The total of frames that were lost because the caller was slow.
     dropped: int
-
-
-class CaptureChunk(_CaptureChunk, total=False):
-    """A part of a pcapng file."""
-
     # In the first chunk: a description of the interface.
-    listening: str
+    listening: NotRequired[str]
     # The device was removed; no chunk follows.
-    gone: bool
+    gone: NotRequired[bool]
 
 
 class PlannedProbe(TypedDict):

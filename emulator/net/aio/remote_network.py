@@ -13,6 +13,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from podwire.emulator.base.control_frames import request_frame
+from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, feed, start_tls
 from podwire.emulator.net.aio.socket_frames import (
@@ -397,7 +398,7 @@ class RemoteNetwork(AsyncioNetwork):
                 104, f"the node of pod {self._pod} is not running"
             ) from error
         try:
-            transport.write(request_frame("use_socket", {"pod": self._pod, **request}))
+            transport.write(request_frame(NodeUpgrade.USE_SOCKET, {"pod": self._pod, **request}))
             answer = await link.answer
             if "gai" in answer:
                 raise socket.gaierror(answer["gai"], answer["text"])

@@ -20,7 +20,7 @@ from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.client.tracing import trace
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import holds_user_data
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.answers import status_error
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import PODS
@@ -197,10 +197,8 @@ class Processes(Machines):
         """See ``Machines``."""
 
         async def wait(control: str) -> None:
-            async with ControlClient(control) as node:
-                await node.call(
-                    "until_applied", resource_version=version, service_version=service_version
-                )
+            async with NodeClient(control) as node:
+                await node.until_applied(version, service_version)
 
         await asyncio.gather(*(wait(node["control"]) for node in self._known()["nodes"]))
 
@@ -242,7 +240,7 @@ class Processes(Machines):
             pod = await api.get(PODS, namespace, where)
             node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
         async with (
-            ControlClient(self._control(node)) as control,
+            NodeClient(self._control(node)) as control,
             capture(control, address, interface) as packets,
         ):
             yield packets

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import inspect
 import shutil
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -24,7 +23,9 @@ from podwire.emulator.cluster.client.tracing import (
 )
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster, VirtualNode
-from podwire.emulator.host.sockets.control import Call
+from podwire.emulator.host.control.in_process import InProcess
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.sim.fabric import LinkQuality
@@ -40,7 +41,7 @@ from podwire.emulator.testing.observed import Completed
 from podwire.emulator.userland.shell.context import Buffer, Pipe
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+    from collections.abc import AsyncGenerator, Callable, Sequence
     from pathlib import Path
 
     from podwire.agents.kubelet.container import Container
@@ -200,8 +201,16 @@ class Simulated(Machines):
             errors="replace"
         )
 
-    def _control(self, node: VirtualNode) -> _Control:
-        return _Control(Observer(node.kernel, self._known().world.env(f"{node.name} observer")))
+    @contextlib.asynccontextmanager
+    async def _control(self, node: VirtualNode) -> AsyncGenerator[NodeClient]:
+        env, transport = self._known().world.env(f"{node.name} observer"), InProcess()
+        server = ControlServer(Observer(node.kernel, env).handlers(), env.log)
+        await server.listen(node.name, transport)
+        try:
+            async with NodeClient(node.name, transport) as client:
+                yield client
+        finally:
+            await server.close()
 
     @contextlib.asynccontextmanager
     async def capture(
@@ -215,7 +224,7 @@ class Simulated(Machines):
             pod = await api.get(PODS, namespace, where)
             node = self._node(pod["spec"].get("nodeName") or "")
             address = pod["status"]["podIP"]
-        async with capture(self._control(node), address, interface) as packets:
+        async with self._control(node) as client, capture(client, address, interface) as packets:
             yield packets
 
     def _status(self) -> dict[str, Any]:
@@ -231,11 +240,16 @@ class Simulated(Machines):
         """See ``Machines``."""
         status, nodes = self._status(), self._known().nodes
         ends = await find_ends(api, status, source, target, namespace, udp)
-        controls = {node.name: self._control(node) for node in nodes if node.host.is_up}
         silent = {node.name: f"{node.name} is down" for node in nodes if not node.host.is_up}
         names = await pod_names(api)
         cuts, timeout_s = self._cuts, DEFAULT_TIMEOUT_S
-        traced = await follow(api, status, ends, names, controls, silent, cuts, udp, timeout_s)
+        async with contextlib.AsyncExitStack() as stack:
+            controls = {
+                node.name: await stack.enter_async_context(self._control(node))
+                for node in nodes
+                if node.host.is_up
+            }
+            traced = await follow(api, status, ends, names, controls, silent, cuts, udp, timeout_s)
         return traced._replace(faults=tuple(program_faults(cuts)))
 
     @contextlib.asynccontextmanager
@@ -345,40 +359,6 @@ class Simulated(Machines):
                     fabric.partition([server], [other])
                 late = max(delay_s or 0, self._late.get(other.name, 0))
                 fabric.set_quality(server, other, LinkQuality(late) if late else LinkQuality())
-
-
-class _Control:
-    """The control socket of a node without the socket."""
-
-    def __init__(self, observer: Observer) -> None:
-        self._handlers = observer.handlers()
-
-    async def call(self, method: str, **params: Any) -> Any:
-        """See ``ControlClient``."""
-        outcome = self._handlers[method](Call(method, params))
-        assert inspect.isawaitable(outcome)
-        return await outcome
-
-    async def stream(
-        self, method: str, *, feed: AsyncIterator[Any] | None = None, **params: Any
-    ) -> AsyncGenerator[Any, None]:
-        """See ``ControlClient``."""
-        call = Call(method, params)
-
-        async def pass_on() -> None:
-            if feed is not None:
-                async for value in feed:
-                    call.feed.put_nowait(value)
-
-        feeding = asyncio.create_task(pass_on(), name="capture.feed")
-        items = self._handlers[method](call)
-        assert inspect.isasyncgen(items)
-        try:
-            async for item in items:
-                yield item
-        finally:
-            feeding.cancel()
-            await items.aclose()
 
 
 class _ContainerNetwork(AsyncioNetwork):

@@ -102,7 +102,7 @@ class Supervisor:
     async def __aexit__(self, *exception: object) -> None:
         pass
 
-    async def call(self, method: str, *, node: str, **params: object) -> None:
+    async def add_node(self, node: str, *_: object) -> None:
         self.names.append(node or "node-1")
         await asyncio.Event().wait()
 

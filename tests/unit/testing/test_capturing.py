@@ -18,19 +18,14 @@ class Node:
 
     is_broken = False
 
-    async def call(self, method: str, **_: Any) -> Any:
-        assert method == "netns"
+    async def netns(self) -> Any:
         return [{"name": "a", "addresses": ["10.2.0.1"], "devices": ["eth0"]}]
 
-    async def stream(
-        self, method: str, *, feed: AsyncIterator[Any] | None = None, **_: Any
-    ) -> AsyncGenerator[Any, None]:
-        assert method == "capture"
-        assert feed is not None
+    async def capture(self, *_: str, stop: AsyncIterator[Any]) -> AsyncGenerator[Any, None]:
         if self.is_broken:
             raise ConnectionError("the node is gone")
         yield {"data": b""}
-        async for _ in feed:
+        async for _ in stop:
             return
 
 

@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.host.sockets.control import ControlClient
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.userland.shell.context import READ_BYTES, Command, ShellContext, os_error_text
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+    from podwire.emulator.host.control.node_messages import ExecInput, ExecOutput
 
 PORT: Final = 22
 EXIT_FAILED: Final = 255
@@ -45,7 +47,7 @@ async def log_in(
     """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
     session = _Session(ctx, host, port)
     try:
-        async with ControlClient(f"{host}:{port}", session) as client:
+        async with NodeClient(f"{host}:{port}", session) as client:
             status = await session.run(client, command)
     except socket.gaierror:
         ctx.err(f"ssh: Could not resolve hostname {host}: Name or service not known\n")
@@ -68,7 +70,7 @@ class _Session:
         self._ctx = ctx
         self._host = host
         self._port = port
-        self._to_host: asyncio.Queue[dict[str, Any]] = asyncio.Queue()
+        self._to_host: asyncio.Queue[ExecInput] = asyncio.Queue()
         self._tasks: list[asyncio.Task[None]] = []
         # An interrupt was sent, and nothing has come since.
         self._is_silent = False
@@ -83,7 +85,7 @@ class _Session:
             raise PodwireError("Connection closed by remote host")
         return reader, writer
 
-    async def run(self, client: ControlClient, command: list[str]) -> int:
+    async def run(self, client: NodeClient, command: list[str]) -> int:
         """Run a command until it ends; returns its exit status."""
         ctx = self._ctx
         try:
@@ -95,11 +97,10 @@ class _Session:
             asyncio.create_task(self._read_lines() if asks else self._read(), name="ssh.input"),
             asyncio.create_task(self._pass_signals(), name="ssh.signals"),
         ]
-        stream = client.stream(
-            "exec",
-            feed=self._feed(),
+        stream = client.exec(
+            ["sh", "-c", " ".join(command)] if command else ["sh"],
+            self._feed(),
             key=key,
-            argv=["sh", "-c", " ".join(command)] if command else ["sh"],
             prompts=asks,
             edits=ctx.edit is not None,
         )
@@ -115,7 +116,7 @@ class _Session:
             await asyncio.gather(*self._tasks, return_exceptions=True)
         return status
 
-    async def _take(self, item: dict[str, Any], status: int) -> int:
+    async def _take(self, item: ExecOutput, status: int) -> int:
         ctx = self._ctx
         if "prompt" in item and ctx.send_prompt is not None:
             await ctx.send_prompt(item["prompt"])
@@ -126,9 +127,11 @@ class _Session:
             stream = ctx.stderr if item["fd"] == 2 else ctx.stdout
             stream.write(item["data"])
             await stream.drain()
-        return int(item.get("exit", status))
+        elif "exit" in item:
+            return item["exit"]
+        return status
 
-    async def _feed(self) -> AsyncIterator[object]:
+    async def _feed(self) -> AsyncIterator[ExecInput]:
         while True:
             yield await self._to_host.get()
 
