@@ -99,6 +99,7 @@ async def run_apiserver(
         EtcdClient(
             config.etcd_endpoints,
             access=config.etcd_access,
+            rng=env.rng,
             notices=env.server(ETCD),
             network=OwnServers(env.guard) if config.etcd_is_ours else None,
         ) as client,

@@ -22,6 +22,7 @@ from podwire.agents.bird.core.monitoring.bfd import (
 )
 from podwire.agents.bird.ctl.core.show_daemon import BfdRow
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.sockets.guard import FOR_ALL
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.udp.held_ports import HeldPorts
 
@@ -62,7 +63,7 @@ class BfdDaemon:
         on_down: Callable[[int], None],
         ports: tuple[int, int] = (SINGLE_HOP_PORT, MULTIHOP_PORT),
         nic: str = "eth0",
-        guard: Guard | None = None,
+        guard: Guard = FOR_ALL,
         is_node: Callable[[str], bool] = lambda host: False,
     ) -> None:
         """``host`` is our sockets' address; ``on_down`` is called with a neighbour that failed.
@@ -162,9 +163,8 @@ class BfdDaemon:
 
     def _listen(self, multihop: bool) -> None:
         port = self._ports[multihop]
-        listener = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        listener = self._guard.udp_socket()
         try:
-            listener.setblocking(False)
             listener.setsockopt(socket.IPPROTO_IP, _IP_RECVTTL, 1)
             listener.bind((self._host, port))
         except OSError as error:
@@ -173,13 +173,11 @@ class BfdDaemon:
                 f"BFD cannot listen on {self._host}:{port}: {error.strerror or error}"
             ) from None
         self._listeners[multihop] = listener
-        if self._guard is not None:
-            self._senders[multihop] = self._guard.senders(self._host, port, "BFD", self._is_node)
+        self._senders[multihop] = self._guard.senders(self._host, port, "BFD", self._is_node)
         asyncio.get_running_loop().add_reader(listener, self._readable)
 
     def _make_sender(self) -> socket.socket:
-        sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        sender.setblocking(False)
+        sender = self._guard.udp_socket()
         sender.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, TTL)
         sender.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, TOS_CONTROL)
         sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, PRIORITY)

@@ -109,7 +109,7 @@ class BirdDaemon:
             await self._close()
 
     async def _start_server(self, where: Address | socket.socket) -> None:
-        if isinstance(where, socket.socket):
+        if not isinstance(where, tuple):
             self._server = await self.loop.create_server(
                 lambda: TcpConnection(self, None), sock=where, backlog=BACKLOG
             )
@@ -137,7 +137,7 @@ class BirdDaemon:
             self._emulated.start(lambda: TcpConnection(self, None), port)
 
     def _listeners(self) -> list[socket.socket]:
-        """The real listening sockets; none in a simulated world."""
+        """Return the listening sockets on the host."""
         servers = (self._server, self._second_server)
         return [sock for server in servers for sock in getattr(server, "sockets", ())]
 

@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.kube.client.config import KubeConfig
-    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +54,6 @@ class ControllersConfig:
     """The name of the default StorageClass, which is created if the cluster has no class."""
     era: str = "modern"
     """The time whose controllers' names and Secrets there are: "modern", "2018" or "2017"."""
-    network: AsyncioNetwork | None = None
-    """Reaches the API server, in place of the host's."""
     connect: Callable[..., RestClient] = RestClient
     """Makes the client of the API server, with the arguments of ``RestClient``."""
     controllers: tuple[str, ...] = CONTROLLERS

@@ -33,7 +33,6 @@ async def run_controllers(config: ControllersConfig, env: RoleEnv) -> None:
         rng=env.rng,
         user_agent=agent,
         notices=notices,
-        network=config.network,
     ) as client:
         served = await _served(client, env)
         informers = SharedInformers(client, env.log)

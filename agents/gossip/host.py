@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.host.sockets.guard import FOR_ALL, Guard
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.udp.held_ports import HeldPorts
+
+if TYPE_CHECKING:
+    import socket
 
 LOOPBACK: Final = Prefix.parse("127.0.0.0/8")
 
@@ -19,7 +22,8 @@ LOOPBACK: Final = Prefix.parse("127.0.0.0/8")
 class HostSockets:
     """Real sockets that send from the node's real address ``host``."""
 
-    def __init__(self, host: str) -> None:
+    def __init__(self, host: str, guard: Guard = FOR_ALL) -> None:
+        self._guard = guard
         self._host = host
         self._is_on_loopback = parse_ip(host) in LOOPBACK
         self._socket: socket.socket | None = None
@@ -36,8 +40,7 @@ class HostSockets:
     def send(self, data: bytes, ip: int, port: int) -> None:
         """Send a datagram; it may be lost.  Answers come to the port that members are told."""
         if self._socket is None:
-            self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-            self._socket.setblocking(False)
+            self._socket = self._guard.udp_socket()
             self._held = HeldPorts.hold_for(self._socket, self._host)
             self._socket.bind((self._host, self._held.ports[0] if self._held else 0))
         with contextlib.suppress(OSError):

@@ -44,7 +44,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
-    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
     Object = dict[str, Any]
 
@@ -68,8 +67,6 @@ class SchedulerConfig:
     scheduler_name: str = "default-scheduler"
     initial_backoff_s: float = INITIAL_BACKOFF_S
     max_backoff_s: float = MAX_BACKOFF_S
-    # Reaches the API server, in place of the host's.
-    network: AsyncioNetwork | None = None
     connect: Callable[..., RestClient] = RestClient
 
 
@@ -80,7 +77,6 @@ async def run_scheduler(config: SchedulerConfig, env: RoleEnv) -> None:
         rng=env.rng,
         user_agent="kube-scheduler",
         notices=env.server(API_SERVER),
-        network=config.network,
     ) as client:
         await Scheduler(client, config, env).run()
 

@@ -14,7 +14,6 @@ from podwire.emulator.kube.client.batches import BATCH_PATH, BATCH_TYPE, Batchin
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NODES, PODS
 from podwire.emulator.kube.client.rest import RawResponse
-from podwire.emulator.net.sim.network import FabricNetwork
 from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
@@ -32,7 +31,7 @@ class Recording(BatchingClient):
     """Notes what goes over the wire, and when; ``server`` answers in place of the real one."""
 
     def __init__(self, config: KubeConfig = ADMIN, server: Any = None) -> None:
-        super().__init__(config, network=FabricNetwork(), max_inflight=2)
+        super().__init__(config, max_inflight=2)
         self.paths: list[str] = []
         self._server = server
 

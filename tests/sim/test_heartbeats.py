@@ -13,7 +13,6 @@ from podwire.emulator.cluster.virtual.cluster import ADMIN, VirtualCluster, acce
 from podwire.emulator.kube.client.heartbeats import USUAL_AFTER_FAILURE, KubeletClient
 from podwire.emulator.kube.client.resource import LEASES, NODES, Resource
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.net.sim.network import FabricNetwork
 from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
@@ -41,7 +40,7 @@ def play(folder: Path, story: Callable[[RestClient], Awaitable[None]], *, rbac: 
 
 
 async def renew(name: str, access: Any = ADMIN, **spec: Any) -> bool:
-    async with KubeletClient(access, network=FabricNetwork()) as client:
+    async with KubeletClient(access) as client:
         return await client.renew(name, {"spec": SPEC | {"renewTime": NOW} | spec})
 
 

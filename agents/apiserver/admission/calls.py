@@ -19,6 +19,8 @@ from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.aio.host_network import HostNetwork
+from podwire.emulator.net.aio.stack_http import StackConnector
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
@@ -82,7 +84,9 @@ class WebhookCalls:
             headers = _checks(authorities, parts.hostname or "")
             return await self._post_inside(f"{target}?{parts.query}", body, headers)
         if self._session is None:
-            self._session = aiohttp.ClientSession(cookie_jar=aiohttp.DummyCookieJar())
+            self._session = aiohttp.ClientSession(
+                connector=StackConnector(HostNetwork()), cookie_jar=aiohttp.DummyCookieJar()
+            )
         try:
             context = trusting(authorities)
             async with self._session.post(

@@ -13,6 +13,8 @@ from podwire.agents.apiserver.config import WATCH_LIVENESS_S
 from podwire.agents.apiserver.protocol.streaming import stream
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, internal
+from podwire.emulator.net.aio.host_network import HostNetwork
+from podwire.emulator.net.aio.stack_http import StackConnector
 
 if TYPE_CHECKING:
     import logging
@@ -89,7 +91,7 @@ class NodeProxy:
         """The client session, made when first needed."""
         if self._session is None:
             self._session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self.tls, limit=0),
+                connector=StackConnector(HostNetwork(), ssl=self.tls, limit=0),
                 headers={"Authorization": self.authorization},
                 timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
                 auto_decompress=False,

@@ -17,7 +17,8 @@ from podwire.agents.bird.core.monitoring.mrt import table_dump
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.reply import TOO_LONG, Dialect, final, frame
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener
+from podwire.emulator.host.sockets.guard import FOR_ALL, Guard
+from podwire.emulator.host.sockets.listener import BACKLOG
 
 if TYPE_CHECKING:
     import logging
@@ -59,6 +60,7 @@ class BirdControl:
         version: str = "",
         config_name: str = "/etc/calico/confd/config/bird.cfg",
         bfd_rows: Callable[[], Sequence[BfdRow]] = tuple,
+        guard: Guard = FOR_ALL,
     ) -> None:
         """``root`` is the node's "/": files that commands name are in it.
 
@@ -66,6 +68,7 @@ class BirdControl:
         """
         self._daemon = daemon
         self._path = path
+        self._guard = guard
         self._read_config = read_config
         self._clock = clock
         self._log = log
@@ -81,7 +84,7 @@ class BirdControl:
         path = self._path
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
-            listener = UnixListener(str(path), READ_WRITE)
+            listener = self._guard.listen_unix(str(path), READ_WRITE)
             server = await asyncio.start_unix_server(
                 self._connected, sock=listener.socket, backlog=BACKLOG
             )

@@ -85,10 +85,8 @@ class NodeBird:
             self._listener.close()
         self._emulated.close()
 
-    def _listen(self) -> socket.socket | None:
+    def _listen(self) -> socket.socket:
         """Open BGP's socket: from now on the neighbours' connections wait in its backlog."""
-        if self._links is None:
-            return None
         host, port = self._config.host, self._settings.bgp_port
         try:
             return listen_tcp(host, port, guard=self._guard, what="BGP")
@@ -154,6 +152,7 @@ class NodeBird:
             root=self._config.root,
             dialect=Dialect(self._settings.bird_dialect),
             bfd_rows=self._bfd_rows,
+            guard=self._guard,
         )
         if self._mrt is not None:
             self._mrt.attach(speaker)
@@ -161,9 +160,8 @@ class NodeBird:
             tasks = [
                 group.create_task(self._wait_for_peers(env, daemon), name="calico.bgp.ready"),
                 group.create_task(self._follow_port(env, daemon), name="bird.listen"),
+                group.create_task(control.run(), name="bird.ctl"),
             ]
-            if self._links is not None:
-                tasks.append(group.create_task(control.run(), name="bird.ctl"))
             if self._bmp is not None:
                 self._bmp.attach(speaker, daemon.ports)
                 tasks.append(group.create_task(self._bmp.run(), name="bird.bmp"))

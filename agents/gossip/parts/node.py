@@ -149,7 +149,7 @@ class GossipNode(NodeNetwork):
             self._member,
             machine.sockets,
             self._directory,
-            HostSockets(own.underlay),
+            HostSockets(own.underlay, machine.env.guard),
             machine.env.log,
             ip=config.ip,
             on_event=self._member_event,

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from podwire.emulator.base.files.replace_file import replace_file
 
 if TYPE_CHECKING:
+    import random
     from pathlib import Path
 
 # As kubeadm's CA.  The other certificates are valid as long, since they are renewed only when a
@@ -32,6 +33,7 @@ def new_certificate(
     issuer: x509.Name,
     public_key: ec.EllipticCurvePublicKey,
     now: datetime.datetime,
+    rng: random.Random | None = None,
 ) -> x509.CertificateBuilder:
     """A certificate that is valid from now on, for its issuer to add extensions and sign."""
     return (
@@ -39,7 +41,7 @@ def new_certificate(
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(public_key)
-        .serial_number(x509.random_serial_number())
+        .serial_number(x509.random_serial_number() if rng is None else rng.getrandbits(158) + 1)
         .not_valid_before(now - BACKDATE)
         .not_valid_after(now + VALID_FOR)
     )
@@ -63,9 +65,12 @@ def read_key(path: Path) -> ec.EllipticCurvePrivateKey | None:
     return key if isinstance(key, ec.EllipticCurvePrivateKey) else None
 
 
-def make_key(path: Path) -> ec.EllipticCurvePrivateKey:
-    """Write a new key."""
-    key = ec.generate_private_key(ec.SECP256R1())
+def make_key(path: Path, rng: random.Random | None = None) -> ec.EllipticCurvePrivateKey:
+    """Write a new key.  A key from ``rng`` is predictable: use one only in virtual time."""
+    if rng is None:
+        key = ec.generate_private_key(ec.SECP256R1())
+    else:
+        key = ec.derive_private_key(rng.getrandbits(255) + 1, ec.SECP256R1())
     replace_file(
         path,
         key.private_bytes(

@@ -35,6 +35,7 @@ from podwire.emulator.base.tls.certificates import (
 from podwire.emulator.cluster.state.pki import CertificateFiles
 
 if TYPE_CHECKING:
+    import random
     from collections.abc import Iterable
     from pathlib import Path
 
@@ -57,13 +58,17 @@ class Authority:
         now: datetime.datetime,
         file_name: str = "ca",
         common_name: str = "kubernetes",
+        *,
+        rng: random.Random | None = None,
     ) -> None:
         """Load ``ca.crt`` and ``ca.key``, or create or renew them.  ``now`` has a time zone.
 
+        With ``rng``, keys and certificates are reproducible, which only virtual time may use.
         Raises UsageError for a key that cannot be used.
         """
         self.directory = directory
         self._now = now
+        self._rng = rng
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.ca = CertificateFiles(directory / f"{file_name}.crt", directory / f"{file_name}.key")
         key = read_key(self.ca.key)
@@ -71,7 +76,7 @@ class Authority:
             raise UsageError(
                 f"{self.ca.key}: not an EC key; remove {directory} to generate new credentials"
             )
-        self._key = key or make_key(self.ca.key)
+        self._key = key or make_key(self.ca.key, rng)
         found = read_certificate(self.ca.cert)
         if found is not None and found.public_key() != self._key.public_key():
             found = None
@@ -92,15 +97,17 @@ class Authority:
         return same
 
     def _make_ca(self, name: x509.Name) -> x509.Certificate:
-        builder = new_certificate(name, name, self._key.public_key(), self._now)
-        return (
+        builder = new_certificate(name, name, self._key.public_key(), self._now, self._rng)
+        return self._sign(
             builder.add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
             .add_extension(_usage(sign_certs=True), critical=True)
             .add_extension(
                 x509.SubjectKeyIdentifier.from_public_key(self._key.public_key()), critical=False
             )
-            .sign(self._key, hashes.SHA256())
         )
+
+    def _sign(self, builder: x509.CertificateBuilder) -> x509.Certificate:
+        return builder.sign(self._key, hashes.SHA256(), ecdsa_deterministic=self._rng is not None)
 
     def issue(
         self,
@@ -120,7 +127,7 @@ class Authority:
         pair = CertificateFiles(
             self.directory / f"{file_name}.crt", self.directory / f"{file_name}.key"
         )
-        key = read_key(pair.key) or make_key(pair.key)
+        key = read_key(pair.key) or make_key(pair.key, self._rng)
         found = read_certificate(pair.cert)
         if found is not None and self._is_usable(found, key, names):
             return pair
@@ -131,7 +138,9 @@ class Authority:
             ExtendedKeyUsageOID.SERVER_AUTH if alternatives else ExtendedKeyUsageOID.CLIENT_AUTH
         )
         builder = (
-            new_certificate(x509.Name(attributes), self._cert.subject, key.public_key(), self._now)
+            new_certificate(
+                x509.Name(attributes), self._cert.subject, key.public_key(), self._now, self._rng
+            )
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(_usage(sign_certs=False), critical=True)
             .add_extension(x509.ExtendedKeyUsage([purpose]), critical=False)
@@ -144,7 +153,7 @@ class Authority:
             builder = builder.add_extension(
                 x509.SubjectAlternativeName(alternatives), critical=False
             )
-        write_certificate(pair.cert, builder.sign(self._key, hashes.SHA256()))
+        write_certificate(pair.cert, self._sign(builder))
         return pair
 
     def _is_usable(

@@ -22,6 +22,7 @@ from podwire.emulator.cluster.state.pki import (
 
 if TYPE_CHECKING:
     import datetime
+    import random
     from collections.abc import Iterable
     from pathlib import Path
 
@@ -103,27 +104,28 @@ class Credentials:
         kubelet_hosts: Iterable[str],
         now: datetime.datetime,
         basis: Basis | None = None,
+        rng: random.Random | None = None,
     ) -> Credentials:
         """Create CA, certificates, tokens and kubeconfigs, as far as they are missing or expire.
 
         ``api_names`` and ``kubelet_hosts`` are the names and addresses at which clients connect to
         the API server and the kubelets; ``now`` has a time zone.  With a ``basis`` the directory is
-        new.
+        new.  ``rng`` makes everything reproducible, and so predictable: it is for virtual time.
         """
         if basis is None:
             from podwire.emulator.cluster.state.authority import Authority
 
-            authority = Authority(directory, now)
+            authority = Authority(directory, now, rng=rng)
             authority.issue("admin", ADMIN, groups=[MASTERS])
             # With a CA of its own, as users' certificates must not pass for the API server's.
-            front = Authority(directory, now, FRONT_PROXY_CA, FRONT_PROXY_CA)
+            front = Authority(directory, now, FRONT_PROXY_CA, FRONT_PROXY_CA, rng=rng)
             front.issue(FRONT_PROXY, FRONT_PROXY)
         else:
             authority = basis.put_into(directory, now)
         authority.issue("apiserver", "kube-apiserver", names=dict.fromkeys(api_names))
         authority.issue("kubelet", NODE, names=dict.fromkeys(kubelet_hosts))
         admin = CertificateFiles(directory / "admin.crt", directory / "admin.key")
-        tokens = make_tokens(directory / "tokens.csv", _GROUPS)
+        tokens = make_tokens(directory / "tokens.csv", _GROUPS, rng)
         made = cls(directory, tokens, authority.expired_at)
         for user, client in ((ADMIN, admin), (NODE, None)):
             text = render_kubeconfig(

@@ -11,6 +11,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 
 if TYPE_CHECKING:
+    import random
     from collections.abc import Iterable
     from pathlib import Path
 
@@ -32,14 +33,17 @@ class TokenUser:
     groups: tuple[str, ...]
 
 
-def make_tokens(path: Path, users: Iterable[tuple[str, tuple[str, ...]]]) -> dict[str, TokenUser]:
+def make_tokens(
+    path: Path, users: Iterable[tuple[str, tuple[str, ...]]], rng: random.Random | None = None
+) -> dict[str, TokenUser]:
     """Return the tokens by user name; creates the file ``path`` if it does not exist.
 
     Its format is that of kube-apiserver's static token file: ``token,user,uid,"group1,group2"``.
     """
     if not path.exists():
+        random_bytes = secrets.token_bytes if rng is None else rng.randbytes
         lines = [
-            f'{secrets.token_hex(16)},{name},{name},"{",".join(groups)}"\n'
+            f'{random_bytes(16).hex()},{name},{name},"{",".join(groups)}"\n'
             for name, groups in users
         ]
         replace_file(path, "".join(lines).encode())

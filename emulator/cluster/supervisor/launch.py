@@ -35,6 +35,7 @@ from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
+    import random
     import socket
     from collections.abc import Awaitable, Callable, Iterator
     from pathlib import Path
@@ -110,11 +111,13 @@ def _basis_for(plan: ClusterPlan) -> Basis | None:
     return _basis if is_shared else None
 
 
-def write_credentials(plan: ClusterPlan, now: datetime.datetime | None = None) -> Credentials:
+def write_credentials(
+    plan: ClusterPlan, now: datetime.datetime | None = None, rng: random.Random | None = None
+) -> Credentials:
     """Create or renew the cluster's credentials as needed, and write the user's kubeconfig.
 
     ``now`` decides which certificates are renewed; it has a time zone (default: the current time).
-    Raises UsageError if the directory cannot be written.
+    For ``rng`` see ``Credentials.make``.  Raises UsageError if the directory cannot be written.
     """
     spec = plan.spec
     emulated = (format_ip(spec.service_cidr.host(1)), format_ip(spec.control_plane_ip))
@@ -131,6 +134,7 @@ def write_credentials(plan: ClusterPlan, now: datetime.datetime | None = None) -
             kubelet_hosts=kubelet_hosts(plan),
             now=now or datetime.datetime.now(datetime.UTC),
             basis=_basis_for(plan),
+            rng=rng,
         )
         update_kubeconfig(plan.kubeconfig, credentials.kubeconfig(ADMIN).read_bytes(), previous)
     return credentials

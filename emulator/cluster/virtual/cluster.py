@@ -51,7 +51,6 @@ from podwire.emulator.cluster.virtual.simulated_servers import (
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.sim.network import FabricNetwork
 from podwire.emulator.net.sim.segment import Segment
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.core.access import NO_ACCESS
@@ -177,7 +176,7 @@ class VirtualCluster:
 
     def make_client(self) -> RestClient:
         """A client of the API server, on a machine of its own."""
-        return RestClient(ADMIN, network=FabricNetwork(), rng=self.world.rng("client"))
+        return RestClient(ADMIN, rng=self.world.rng("client"))
 
     def machines(self) -> dict[str, tuple[int, Kernel]]:
         """The addresses and kernels of all machines that are up, by name."""
@@ -285,7 +284,7 @@ def _start_control_plane(
     inside = InsideAccess()
 
     async def serve() -> None:
-        async with EtcdClient(config.etcd_endpoints, rng=env.rng, network=FabricNetwork()) as etcd:
+        async with EtcdClient(config.etcd_endpoints, rng=env.rng) as etcd:
             api_env = dataclasses.replace(env.child("apiserver"), on_ready=lambda _: serving.set())
             site = functools.partial(web.TCPSite, host=API_SERVER, port=API_PORT)
             await serve_at(config, api_env, EtcdStore(etcd, env.clock.monotonic), site, inside)
@@ -301,7 +300,6 @@ def _start_control_plane(
 
             return dataclasses.replace(env.child(name), on_ready=told)
 
-        fabric = FabricNetwork()
         plane = ControlPlane(env, controller, config.etcd_endpoints, NO_ACCESS, serving)
         async with asyncio.TaskGroup() as group:
             group.create_task(plane_network.run(plane, env.child), name="network")
@@ -312,12 +310,11 @@ def _start_control_plane(
                 nodes=NodeTimings(monitor_grace_s=timings.not_ready_after_s),
                 cluster_dns=CLUSTER_DNS if dns else "",
                 balancer_pool=BALANCER_POOL,
-                network=fabric,
                 connect=inside.client,
             )
             group.create_task(run_controllers(controllers, daemon_env("controllers")))
             access = access_of("system:kube-scheduler", rbac=rbac)
-            scheduler = SchedulerConfig(access, network=fabric, connect=inside.client)
+            scheduler = SchedulerConfig(access, connect=inside.client)
             group.create_task(run_scheduler(scheduler, daemon_env("scheduler")))
 
     host.spawn(run(), name="controlplane")

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.host.sockets.core.refusal import Refusal
+    from podwire.emulator.host.sockets.listener import UnixListener
     from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
 
     Address = tuple[str, int]
@@ -139,6 +140,22 @@ class Guard:
         if is_loopback(host) and self._can_tell():
             found.protect(self, what, knows_users)
         return found
+
+    def listen_unix(self, path: str, mode: int) -> UnixListener:
+        """Listen on a unix socket, which the ``mode`` of its file protects."""
+        from podwire.emulator.host.sockets.listener import UnixListener
+
+        return UnixListener(path, mode)
+
+    def udp_socket(self) -> socket.socket:
+        """Create a non-blocking UDP socket; ``senders`` protects it once it is bound."""
+        created = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        created.setblocking(False)
+        return created
+
+    def for_all(self) -> Guard:
+        """Return the guard for servers that every user may connect to."""
+        return FOR_ALL
 
     def senders(
         self, host: str, port: int, what: str, is_node: Callable[[str], bool] = lambda host: False

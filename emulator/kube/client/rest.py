@@ -21,6 +21,7 @@ from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.meta import name_of, namespace_of
 from podwire.emulator.kube.client.resource import EVENTS
+from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector
 
 if TYPE_CHECKING:
@@ -434,14 +435,9 @@ class RestClient:
         if self._session is None:
             context = self.config.ssl_context()
             # Watches keep their connections; max_inflight bounds the others.
-            options: dict[str, Any] = {"limit": 0, "keepalive_timeout": KEEPALIVE_S}
-            connector = self._connector
-            if connector is None and self._network is not None:
-                connector = StackConnector(self._network, ssl=context, **options)
-            elif connector is None:
-                connector = aiohttp.TCPConnector(
-                    ssl=context if context is not None else True, **options
-                )
+            connector = self._connector or StackConnector(
+                self._network or HostNetwork(), ssl=context, limit=0, keepalive_timeout=KEEPALIVE_S
+            )
             self._session = aiohttp.ClientSession(
                 connector=connector,
                 connector_owner=self._connector is None,

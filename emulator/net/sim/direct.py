@@ -47,7 +47,9 @@ class DirectNetwork(StackNetwork):
         if host not in self._nodes:
             return await super().create_connection(factory, host, port, **options)
         connected: tuple[asyncio.Transport, P]
-        connected = await self._direct.create_connection(factory, host, port)
+        connected = await self._direct.create_connection(
+            factory, host, port, local_addr=(self._address, 0)
+        )
         return connected
 
     async def create_server(
@@ -68,7 +70,7 @@ class DirectNetwork(StackNetwork):
 
     def serve(self, listener: Any, factory: Callable[[], asyncio.BaseProtocol], port: int) -> Any:
         """See ``StackNetwork``."""
-        return self._direct.network.listen(factory, [self._address], port)
+        return self._direct.network.listen([self._address], port).serve(factory)
 
     async def create_datagram_endpoint(
         self,

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.sim.datagram import SimDatagramTransport
 from podwire.emulator.net.sim.host import SimHost, current_host
-from podwire.emulator.net.sim.stream import SimServer, SimStreamTransport, connect_pair
+from podwire.emulator.net.sim.server import SimServer
+from podwire.emulator.net.sim.stream import SimStreamTransport, connect_pair
 
 if TYPE_CHECKING:
     import random
@@ -72,6 +73,8 @@ class Fabric:
         self._datagram: dict[tuple[str, int], SimDatagramTransport] = {}
         self._streams: dict[SimStreamTransport, None] = {}
         self._next_port: dict[str, int] = {}
+        # The TCP address that stands for each path of a unix socket.
+        self.unix_sockets: dict[str, tuple[str, int]] = {}
         # What each host has sent through sockets of the fabric, as packets of a real network.
         self.sent: dict[str, Sent] = defaultdict(Sent)
 
@@ -195,7 +198,7 @@ class Fabric:
     # Streams
 
     async def connect(
-        self, factory: Callable[[], Any], name: str, port: int
+        self, factory: Callable[[], Any], name: str, port: int, local: str = ""
     ) -> tuple[SimStreamTransport, Any]:
         """Connect as Linux does: refused at once, or ETIMEDOUT after 127 s of silence."""
         here, address = self._here(), self.resolve(name)
@@ -208,12 +211,18 @@ class Fabric:
                 latency_s = self.quality(here, there).latency_s
                 await asyncio.sleep(latency_s)
                 if self.is_reachable(here, there):
-                    return await self._handshake(factory, here, there, address, port)
+                    return await self._handshake(factory, here, there, local, address, port)
             await asyncio.sleep(wait_s)
         raise TimeoutError(errno.ETIMEDOUT, f"Connect call failed ('{address}', {port})")
 
     async def _handshake(
-        self, factory: Callable[[], Any], here: SimHost, there: SimHost, address: str, port: int
+        self,
+        factory: Callable[[], Any],
+        here: SimHost,
+        there: SimHost,
+        local: str,
+        address: str,
+        port: int,
     ) -> tuple[SimStreamTransport, Any]:
         server = self._servers.get((address, port))
         verdict = "accept" if server is not None else "refuse"
@@ -224,7 +233,7 @@ class Fabric:
             raise ConnectionRefusedError(
                 errno.ECONNREFUSED, f"Connect call failed ('{address}', {port})"
             )
-        source = (here.address, self._ephemeral(here.address, {}))
+        source = (local or here.address, self._ephemeral(here.address, {}))
         protocol = factory()
         client, accepted = connect_pair(self, here, source, server, (address, port))
         self._streams[client] = self._streams[accepted] = None
@@ -237,7 +246,7 @@ class Fabric:
         """A connection has ended at this end."""
         self._streams.pop(stream, None)
 
-    def listen(self, factory: Callable[[], Any], hosts: list[str | None], port: int) -> SimServer:
+    def listen(self, hosts: list[str | None], port: int) -> SimServer:
         """Listen on addresses of the current host; EADDRINUSE as on Linux."""
         here = self._here()
         addresses: list[str] = []
@@ -251,7 +260,7 @@ class Fabric:
             addresses.append(address)
         if not port:
             port = self._ephemeral(here.address, self._servers)
-        server = SimServer(self, here, factory, tuple((address, port) for address in addresses))
+        server = SimServer(self, here, tuple((address, port) for address in addresses))
         for key in server.addresses:
             if key in self._servers:
                 raise OSError(errno.EADDRINUSE, f"address already in use: {key[0]}:{key[1]}")

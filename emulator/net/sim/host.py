@@ -29,6 +29,8 @@ class SimHost:
         self.name = name
         self.addresses = addresses
         self.is_up = True
+        # Whether ``Fabric.sent`` counts the connections to and from this host.
+        self.is_metered = True
         self._fabric = fabric
         # In the order of creation; ended tasks leave.
         self._tasks: dict[asyncio.Task[Any], None] = {}

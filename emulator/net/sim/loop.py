@@ -13,13 +13,19 @@ moves the clock by ``timeout``; ``select(None)`` means that nothing can ever hap
 from __future__ import annotations
 
 import asyncio
+import contextvars
+import errno
 import inspect
 import math
+import os
 import selectors
+import ssl
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, TypeVarTuple, Unpack
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.aio.asyncio_network import start_tls
 from podwire.emulator.net.sim.host import current_host
+from podwire.emulator.net.sim.server import SimServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator, Mapping
@@ -183,23 +189,66 @@ class SimLoop(asyncio.SelectorEventLoop):
     async def create_connection(
         self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any
     ) -> Any:
-        """Connect through the fabric; TLS and ready-made sockets do not exist in it."""
-        if options.get("ssl") or host is None or port is None:
-            raise NotSimulatedError(
-                "a simulated connection requires a host and a port, and does not support TLS"
-            )
-        return await self.network.connect(protocol_factory, str(host), int(port))
+        """Connect through the fabric."""
+        if host is None or port is None:
+            raise NotSimulatedError("a simulated connection requires a host and a port")
+        tls, (local, _) = options.get("ssl"), options.get("local_addr") or ("", 0)
+        factory = asyncio.Protocol if tls else protocol_factory
+        transport, protocol = await self.network.connect(factory, str(host), int(port), local)
+        if not tls:
+            return transport, protocol
+        name = options.get("server_hostname") or host
+        context = ssl.create_default_context() if tls is True else tls
+        return await start_tls(transport, protocol_factory(), context, name)
 
     async def create_server(
         self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any
     ) -> Any:
-        """Listen in the fabric on addresses of the current host."""
-        if options.get("ssl") or options.get("sock") is not None:
+        """Listen in the fabric on addresses of the current host, or serve its ``sock``."""
+        server = options.get("sock")
+        if server is None:
+            hosts = [host] if host is None or isinstance(host, str) else list(host)
+            server = self.network.listen(hosts, int(port or 0))
+        if not isinstance(server, SimServer):
+            raise NotSimulatedError("a real socket is not available in virtual time")
+        return server.serve(protocol_factory, options.get("ssl"))
+
+    async def create_unix_connection(
+        self, protocol_factory: Any, path: Any = None, **_: Any
+    ) -> Any:
+        """Connect to a unix socket of a simulated host."""
+        address = self.network.unix_sockets.get(str(path))
+        if address is None and current_host.get() is None:
+            raise NotSimulatedError("a unix socket is not available in virtual time")
+        if address is None:
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
+        return await self.network.connect(protocol_factory, *address)
+
+    async def create_unix_server(
+        self, protocol_factory: Any, path: Any = None, **options: Any
+    ) -> Any:
+        """Serve a socket of ``SimGuard.listen_unix``."""
+        if path is not None:
+            raise NotSimulatedError("a unix socket is not available in virtual time")
+        return await self.create_server(protocol_factory, **options)
+
+    def add_reader(self, fd: Any, callback: Callable[[Unpack[Ts]], object], *args: *Ts) -> None:
+        """Watch a socket of ``SimGuard``."""
+        if not hasattr(fd, "on_readable"):
             raise NotSimulatedError(
-                "a simulated server supports neither TLS nor an existing socket"
+                "add_reader (a real file descriptor) is not available in virtual time"
             )
-        hosts = [host] if host is None or isinstance(host, str) else list(host)
-        return self.network.listen(protocol_factory, hosts, int(port or 0))
+        context = contextvars.copy_context()
+        fd.on_readable = lambda: self.call_soon(callback, *args, context=context)
+        if fd.is_readable:
+            fd.on_readable()
+
+    def remove_reader(self, fd: Any) -> bool:
+        """Stop watching a socket."""
+        if not hasattr(fd, "on_readable"):
+            return super().remove_reader(fd)
+        fd.on_readable = None
+        return True
 
     async def create_datagram_endpoint(
         self, protocol_factory: Any, local_addr: Any = None, remote_addr: Any = None, **_: Any
@@ -214,15 +263,12 @@ class SimLoop(asyncio.SelectorEventLoop):
     # What the real machine would have to do
 
     run_in_executor: Any = _refused("run_in_executor (a thread)")
-    add_reader: Any = _refused("add_reader (a real file descriptor)")
     add_writer: Any = _refused("add_writer (a real file descriptor)")
     add_signal_handler: Any = _refused("add_signal_handler (a real signal)")
     subprocess_exec: Any = _refused("subprocess_exec (a process)")
     subprocess_shell: Any = _refused("subprocess_shell (a process)")
     connect_read_pipe: Any = _refused("connect_read_pipe (a pipe)")
     connect_write_pipe: Any = _refused("connect_write_pipe (a pipe)")
-    create_unix_connection: Any = _refused("create_unix_connection (a unix socket)")
-    create_unix_server: Any = _refused("create_unix_server (a unix socket)")
     sock_connect: Any = _refused("sock_connect (a real socket)")
     sock_accept: Any = _refused("sock_accept (a real socket)")
     sock_recv: Any = _refused("sock_recv (a real socket)")

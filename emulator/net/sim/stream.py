@@ -15,10 +15,9 @@ from collections import deque
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from podwire.emulator.net.sim.fabric import Fabric
     from podwire.emulator.net.sim.host import SimHost
+    from podwire.emulator.net.sim.server import SimServer
 
 # asyncio's default high-water mark, above which pause_writing is called.
 HIGH_WATER_BYTES = 64 * 1024
@@ -36,6 +35,9 @@ _FIN = b""
 
 class SimStreamTransport(asyncio.Transport):
     """One end of a connection."""
+
+    # Lets loop.start_tls() run TLS over it.
+    _start_tls_compatible = True
 
     def __init__(
         self, fabric: Fabric, host: SimHost, name: tuple[str, int], peer_name: tuple[str, int]
@@ -68,6 +70,11 @@ class SimStreamTransport(asyncio.Transport):
         self._context = contextvars.copy_context()
         protocol.connection_made(self)
         self._peer.kick()
+
+    def unread(self, data: bytes) -> None:
+        """Put received bytes back, for the next protocol."""
+        self._peer._outgoing.appendleft((0.0, data))
+        self._peer._outgoing_bytes += len(data)
 
     # What the protocol calls
 
@@ -111,6 +118,10 @@ class SimStreamTransport(asyncio.Transport):
         self._outgoing.clear()
         self._reset_peer()
         self._end(None)
+
+    def _force_close(self, error: Exception | None) -> None:
+        # asyncio's TLS calls this when a handshake fails.
+        self.abort()
 
     def is_reading(self) -> bool:
         return not (self._reading_paused or self._closed)
@@ -194,6 +205,8 @@ class SimStreamTransport(asyncio.Transport):
 
     def _count(self, size: int) -> None:
         """Count the packets of this much data, and the acknowledgements of every other one."""
+        if not (self.host.is_metered and self._peer.host.is_metered):
+            return
         segments = -(-size // SEGMENT_BYTES)
         sent = self._fabric.sent
         sent[self.host.name].add(size + segments * TCP_HEADERS, segments)
@@ -273,72 +286,3 @@ def connect_pair(
     accepted = SimStreamTransport(fabric, server.host, target, source)
     client.join(accepted)
     return client, accepted
-
-
-class _ListeningSocket:
-    """What ``server.sockets`` holds: enough to ask for its address."""
-
-    def __init__(self, address: tuple[str, int]) -> None:
-        self._address = address
-
-    def getsockname(self) -> tuple[str, int]:
-        return self._address
-
-
-class SimServer(asyncio.AbstractServer):
-    """A listening socket."""
-
-    def __init__(
-        self,
-        fabric: Fabric,
-        host: SimHost,
-        factory: Callable[[], Any],
-        addresses: tuple[tuple[str, int], ...],
-    ) -> None:
-        self.host = host
-        self.addresses = addresses
-        self._fabric = fabric
-        self._factory = factory
-        self._context = contextvars.copy_context()
-        self._closed: asyncio.Future[None] = fabric.loop.create_future()
-
-    @property
-    def sockets(self) -> tuple[_ListeningSocket, ...]:
-        """One per address, as asyncio.Server has."""
-        return tuple(_ListeningSocket(address) for address in self.addresses)
-
-    def accept(self, transport: SimStreamTransport) -> None:
-        """A connection arrived; its protocol runs on this server's host."""
-        self._context.copy().run(lambda: transport.start(self._factory()))
-
-    def is_serving(self) -> bool:
-        return not self._closed.done()
-
-    async def start_serving(self) -> None:
-        """Nothing to do: it serves from the start."""
-
-    async def serve_forever(self) -> None:
-        """Return when closed; close when cancelled."""
-        try:
-            await asyncio.shield(self._closed)
-        finally:
-            self.close()
-
-    def close(self) -> None:
-        """Stop listening; connections go on."""
-        self._fabric.close_server(self)
-        if not self._closed.done():
-            self._closed.set_result(None)
-
-    async def wait_closed(self) -> None:
-        """Return once it no longer listens."""
-        await asyncio.shield(self._closed)
-
-    def get_loop(self) -> asyncio.AbstractEventLoop:
-        return self._fabric.loop
-
-    async def __aenter__(self) -> SimServer:
-        return self
-
-    async def __aexit__(self, *exc: object) -> None:
-        self.close()
