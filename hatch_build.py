@@ -23,10 +23,10 @@ SOURCE: Final = ROOT / "emulator"
 EMULATOR: Final = Path("podwire", "emulator")
 COMPILED: Final = (
     *(f"net/wire/{name}.py" for name in ("arp", "checksum", "ethernet", "icmpv4", "ipip", "ipv4")),
-    *(f"net/wire/{name}.py" for name in ("tcp", "udp", "vxlan")),
+    *(f"net/wire/{name}.py" for name in ("rewrite", "tcp", "tcp_segment", "udp", "vxlan")),
     *(f"net/stack/{name}.py" for name in ("gso", "kernel", "netns", "packet", "skb", "timers")),
     *(f"net/stack/{name}/*.py" for name in ("devices", "flow_cache", "ip", "sock")),
-    *(f"net/stack/netfilter/{name}.py" for name in ("rewrite", "walk")),
+    "net/stack/netfilter/walk.py",
     "net/stack/netfilter/conntrack/*.py",
 )
 # Among those: text, and errors.py, for mypyc derives no class from OSError.

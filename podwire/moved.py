@@ -101,6 +101,8 @@ _MOVES: Final = (
 
 # The same for modules that were then grouped into subpackages; the old package is today's name.
 _GROUPED: Final = (
+    ("emulator.net.stack.netfilter", "emulator.net.wire", "rewrite"),
+    ("emulator.net.stack.sock", "emulator.net.wire", "segment>tcp_segment"),
     (
         "agents.apiserver",
         "agents.apiserver.handlers",

@@ -21,9 +21,9 @@ from podwire.emulator.net.stack.netfilter import (
 )
 from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser
 from podwire.emulator.net.stack.netfilter.iptables.lexer import quote, tokenize
-from podwire.emulator.net.stack.netfilter.rewrite import rewrite_bytes
 from podwire.emulator.net.stack.packet import Drop, Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire.rewrite import rewrite_bytes
 from tests.support.effort import examples
 
 ADDRESSES = st.integers(1, 0xFFFFFFFE)

@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.net.stack.packet import Packet
-from podwire.emulator.net.stack.sock.segment import Segment, emit_packet, parse_segment
 from podwire.emulator.net.stack.sock.table import SocketTable
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.wire.tcp import Options
+from podwire.emulator.net.wire.tcp_segment import Segment, emit_packet, parse_segment
 from tests.support.effort import examples
 
 US, THEM = 0x0A020105, 0x0A020207

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 
-from podwire.emulator.net.stack.sock.segment import Segment
 from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.wire.tcp import ACK, RST, SYN
+from podwire.emulator.net.wire.tcp_segment import Segment
 from tests.support.effort import examples
 
 A, B = Endpoint(0x0A020101, 40000), Endpoint(0x0A020202, 80)

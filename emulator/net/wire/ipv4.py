@@ -15,6 +15,9 @@ DF: Final = 0x4000
 MF: Final = 0x2000
 OFFSET_MASK: Final = 0x1FFF
 DEFAULT_TTL: Final = 64  # net.ipv4.ip_default_ttl
+ICMP: Final = 1
+TCP: Final = 6
+UDP: Final = 17
 
 _HEADER = struct.Struct("!BBHHHBBHII")
 # Options copied into every fragment have this bit (RFC 791 section 3.1).

@@ -11,12 +11,12 @@ from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 from podwire.emulator.net.stack.sock import ports, table, udp
 from podwire.emulator.net.stack.sock.render import render_ss
-from podwire.emulator.net.stack.sock.segment import Segment, emit_packet, parse_segment
 from podwire.emulator.net.stack.sock.table import SocketTable
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.wire.checksum import checksum
 from podwire.emulator.net.wire.tcp import ACK, RST, SYN
+from podwire.emulator.net.wire.tcp_segment import Segment, emit_packet, parse_segment
 
 US, THEM = parse_ip("10.2.1.5"), parse_ip("10.2.2.7")
 

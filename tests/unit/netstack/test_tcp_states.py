@@ -8,10 +8,10 @@ import itertools
 import pytest
 
 from podwire.emulator.net.stack.sock import tcp_receive
-from podwire.emulator.net.stack.sock.segment import NO_OPTIONS, Segment
 from podwire.emulator.net.stack.sock.tcp import ORPHAN_RETRIES, TIME_WAIT_S, Endpoint, TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import TRANSITIONS, Input, State
 from podwire.emulator.net.wire.tcp import ACK, FIN, PSH, RST, SYN, Options
+from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, Segment
 
 US, THEM = Endpoint(1, 1000), Endpoint(2, 2000)
 ISS, IRS = 1000, 5000

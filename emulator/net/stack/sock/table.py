@@ -18,11 +18,11 @@ from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import pick_port
-from podwire.emulator.net.stack.sock.segment import SEQ_MASK, Segment, emit_packet, parse_segment
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet, parse_segment
 
 if TYPE_CHECKING:
     import random

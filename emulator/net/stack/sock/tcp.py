@@ -19,11 +19,11 @@ import errno
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
-from podwire.emulator.net.stack.sock.segment import NO_OPTIONS, SEQ_MASK, Segment
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import Sender
 from podwire.emulator.net.stack.sock.tcp_state import RECEIVING, SENDING, TRANSITIONS, Input, State
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN, Options
+from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, SEQ_MASK, Segment
 
 if TYPE_CHECKING:
     from collections.abc import Callable

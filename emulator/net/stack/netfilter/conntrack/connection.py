@@ -14,12 +14,12 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     Segment,
     TcpState,
 )
-from podwire.emulator.net.stack.netfilter.rewrite import (
+from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
+from podwire.emulator.net.wire.rewrite import (
     ICMP_ERROR_TYPES,
     ICMP_QUERY_REPLY,
     ICMP_REPLY_QUERY,
 )
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
 
 GENERIC_TIMEOUT_S: Final = 600.0
 UDP_STREAM_TIMEOUT_S: Final = 120.0

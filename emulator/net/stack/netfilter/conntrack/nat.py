@@ -23,13 +23,13 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     Tuple,
     is_icmp_error,
 )
-from podwire.emulator.net.stack.netfilter.rewrite import (
+from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason, Packet
+from podwire.emulator.net.wire.rewrite import (
     ICMP_QUERY_REPLY,
     ICMP_REPLY_QUERY,
     rewrite_bytes,
     rewrite_icmp_error_payload,
 )
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason, Packet
 
 if TYPE_CHECKING:
     import random

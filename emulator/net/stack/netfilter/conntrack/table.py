@@ -40,8 +40,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     TcpState,
     segment_kind,
 )
-from podwire.emulator.net.stack.netfilter.rewrite import ICMP_QUERY_REPLY
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason
+from podwire.emulator.net.wire.rewrite import ICMP_QUERY_REPLY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -17,8 +17,8 @@ from podwire.emulator.net.stack.netfilter.extension import (
     single,
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_masked, parse_unsigned, quote
-from podwire.emulator.net.stack.netfilter.rewrite import ICMP_ERROR_TYPES
 from podwire.emulator.net.stack.packet import ICMP, TCP, Drop, DropReason, Packet
+from podwire.emulator.net.wire.rewrite import ICMP_ERROR_TYPES
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

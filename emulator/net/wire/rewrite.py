@@ -6,8 +6,8 @@ left at zero by UDP (no checksum, RFC 768) stays zero.  Works the same on super-
 
 from __future__ import annotations
 
-from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
 from podwire.emulator.net.wire.checksum import adjust, checksum
+from podwire.emulator.net.wire.ipv4 import ICMP, TCP, UDP
 
 # ICMP errors carry the start of the packet they are about (RFC 792).
 ICMP_ERROR_TYPES = frozenset((3, 4, 5, 11, 12))
