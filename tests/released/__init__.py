@@ -1,6 +1,7 @@
 """Compatibility with released versions: their stored data can be read, their interfaces work.
 
-``etcd-N`` and ``cluster-N`` hold data in version N of their formats, with the commit that wrote it
-and the content that it read back; ``interface-N`` lists what version N of the product offers.
+``etcd-N``, ``cluster-N`` and ``images-N`` hold data in version N of their formats, with the commit
+that wrote it; a later release with the same format adds its commit to the directory's name.
+``interface-N`` lists what release N of the product offers.
 ``python -m tests.released.write`` writes new folders.
 """

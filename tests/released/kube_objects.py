@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     Kubectl = Callable[..., str]
 
 # Events expire, so they are not compared here, only as keys of etcd.
+_COMPUTED = ("nodes.metrics.k8s.io", "pods.metrics.k8s.io")
 _EVENTS = ("events", "events.events.k8s.io")
 # These change with every write.
 _NOT_KEPT = ("managedFields", "resourceVersion", "generation")
@@ -51,8 +52,8 @@ def no_longer_offered(
 
 
 def objects(kubectl: Kubectl) -> dict[str, dict[str, Any]]:
-    """Every object but events, without its status, by kind, namespace and name."""
-    names = [name for name in resources(kubectl) if name not in _EVENTS]
+    """Every stored object but events, without its status, by kind, namespace and name."""
+    names = [name for name in resources(kubectl) if name not in (*_EVENTS, *_COMPUTED)]
     found = {}
     for item in json.loads(kubectl("get", ",".join(names), "-A", "-o", "json"))["items"]:
         meta = {key: part for key, part in item["metadata"].items() if key not in _NOT_KEPT}

@@ -39,12 +39,13 @@ BLOCK = block()
 ETCD = f"{BLOCK}.0.51:2379"
 NODE_PORT = 30080
 WELCOME = "<title>Welcome to nginx!</title>"
-# Calico's certificates are backdated by this, so that they expired a year ago.
-TWO_YEARS = datetime.timedelta(days=730)
+# Calico's certificates are backdated by this, so that even a CA for ten years has expired.
+ELEVEN_YEARS = datetime.timedelta(days=11 * 365)
 CURL = ("curl", "-sS", "-m", "2")
 # What the cluster itself writes again: heartbeats, and its CA in every namespace.
 CHANGING = (
     "Lease.coordination.k8s.io/kube-node-lease/",
+    "ConfigMap/kube-system/extension-apiserver-authentication",
     *(
         f"ConfigMap/{namespace}/kube-root-ca.crt"
         for namespace in ("default", "kube-node-lease", "kube-public", "kube-system", "shop")
@@ -63,7 +64,7 @@ class Reopened:
         self.checkout.home.mkdir()
         unpack(folder / "home.tar.xz", self.checkout.home)
         if self.name == "calico":
-            age(self.directory / "pki", TWO_YEARS)
+            age(self.directory / "pki", ELEVEN_YEARS)
         self.reader = EtcdReader(ETCD)
         self.etcd: dict[str, Any] = {}
         self.objects: dict[str, Any] = {}
@@ -155,7 +156,14 @@ def test_pods_run_again_behind_their_service(home: Reopened) -> None:
 
 
 def test_nodes_have_the_pod_addresses_they_had(home: Reopened) -> None:
-    """flannel's subnets, or Calico's blocks and the address that a pod asks for."""
+    """flannel's subnets, Calico's blocks and a requested address, or the pods' own addresses."""
+    if home.name in ("gossip", "weave"):
+        (subset,) = home.stored("objects.json")["Endpoints/shop/web"]["subsets"]
+        assert subset["addresses"]
+        for each in subset["addresses"]:
+            pod = ("-n", "shop", f"pod/{each['targetRef']['name']}")
+            assert home.kubectl("get", *pod, "-o", "jsonpath={.status.podIP}") == each["ip"]
+        return
     prefix = {"flannel": "/coreos.com/network/subnets/", "calico": "/calico/ipam/v2/host/"}
     held = [key for key in home.stored("etcd.json")["keys"] if key.startswith(prefix[home.name])]
     assert held
@@ -182,7 +190,7 @@ def test_an_expired_ca_is_renewed_and_reported(home: Reopened) -> None:
 def test_single_roles_have_their_control_sockets(home: Reopened) -> None:
     """A control plane without a supervisor answers for the cluster."""
     run = home.directory / "run"
-    for interface in Path(__file__).parent.glob("interface-*"):
-        known = json.loads((interface / "control-sockets.json").read_text())
+    for methods in Path(__file__).parent.glob("interface-*/control-sockets.json"):
+        known = json.loads(methods.read_text())
         for role, kind in (("controlplane", "controlplane"), ("node-0", "node")):
             assert not unknown(str(run / f"{role}.sock"), known[kind])

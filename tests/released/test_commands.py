@@ -28,6 +28,7 @@ SESSIONS = [
     pytest.param((network, each / f"commands-{network}.txt"), id=f"{each.name}-{network}")
     for network in FLAGS
     for each in sorted(HERE.glob("interface-*"))
+    if (each / f"commands-{network}.txt").exists()
 ]
 # Runs the lines of a file, "CODE COMMAND", and prints those that ended with another exit code.
 SESSION = r"""
@@ -96,7 +97,7 @@ def test_the_api_server_offers_every_resource(running: Running) -> None:
 
 
 def test_control_sockets_know_every_method(running: Running) -> None:
-    known = json.loads((running.commands.parent / "control-sockets.json").read_text())
+    known = json.loads((HERE / "interface-1" / "control-sockets.json").read_text())
     supervisor = str(Path(running.status["directory"]) / "run" / "supervisor.sock")
     # "down" is what ends this cluster.
     assert not unknown(supervisor, [each for each in known["supervisor"] if each != "down"])

@@ -70,10 +70,10 @@ def test_programs_written_for_it_work(program: Path, product: Checkout) -> None:
         product.run(*command)
 
 
-def test_etcd_has_every_route(interface: Path, product: Checkout) -> None:
+def test_etcd_has_every_route(product: Checkout) -> None:
     missing = []
     with serving(product, product.room / "data", "--enable-v2") as address:
-        for route in listed(interface / "etcd-routes.txt"):
+        for route in listed(HERE / "interface-1" / "etcd-routes.txt"):
             # Methods take a POST; a GET tells whether they are there and does nothing.
             connection = http.client.HTTPConnection(address, timeout=60)
             connection.request("GET", route)

@@ -2,7 +2,8 @@
 
     python -m tests.released.write etcd CHECKOUT tests/released/etcd-2
     python -m tests.released.write cluster CHECKOUT tests/released/cluster-2
-    python -m tests.released.write interface CHECKOUT tests/released/interface-2
+    python -m tests.released.write images CHECKOUT tests/released/images-2
+    python -m tests.released.write interface CHECKOUT tests/released/interface-3
 
 CHECKOUT is a folder with a checkout of the commit, run with this Python's packages; kubectl must be
 installed.  Tests find the new folder by themselves.  Everything is made by the command line and by
@@ -29,6 +30,7 @@ from tests.released.command_line import command_line
 from tests.released.etcd_state import EtcdReader
 from tests.released.etcd_story import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
 from tests.released.kube_objects import api, objects
+from tests.support import image_archives as archives
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -36,6 +38,8 @@ if TYPE_CHECKING:
     from tests.released.kube_objects import Kubectl
 
 INPUTS = Path(__file__).parent / "inputs"
+NETWORKS = ("flannel", "calico", "gossip", "weave")
+IMAGES = ("shop:1", "registry.example/acme/tool:2")
 SHORTEST_LEASE_S = 600
 
 
@@ -104,16 +108,9 @@ def etcd_state(etcd: EtcdReader) -> dict[str, Any]:
     }
 
 
-def write_flannel(checkout: Checkout, folder: Path) -> None:
-    write_cluster(checkout, "flannel", folder / "flannel")
-
-
-def write_calico(checkout: Checkout, folder: Path) -> None:
-    write_cluster(checkout, "calico", folder / "calico")
-
-
-def write_cluster(checkout: Checkout, network: str, folder: Path) -> None:
+def write_cluster(network: str, checkout: Checkout, release: Path) -> None:
     """Write the home of a cluster that was killed, its cluster file and its objects."""
+    folder = release / network
     folder.mkdir()
     file = folder / "cluster.yaml"
     shutil.copy(INPUTS / f"{network}-cluster.yaml", file)
@@ -130,7 +127,7 @@ def write_cluster(checkout: Checkout, network: str, folder: Path) -> None:
         kubectl("wait", "--for=condition=Established", "crd/teas.example.org", "--timeout=60s")
         kubectl("apply", "-f", str(INPUTS / "custom.yaml"))
         kubectl("wait", "-n", "shop", "--for=condition=Complete", "job/opening", "--timeout=60s")
-    else:
+    elif network == "calico":
         kubectl("apply", "-f", str(INPUTS / "calico.yaml"))
     for workload in ("deployment/web", "daemonset/cleaner"):
         kubectl("rollout", "status", "-n", "shop", workload, "--timeout=60s")
@@ -165,6 +162,17 @@ def _lives(pid: int) -> bool:
     return True
 
 
+def write_images(checkout: Checkout, folder: Path) -> None:
+    """Write an image store with two images that share a layer."""
+    base = archives.pack([archives.entry("base", b"shared\n")])
+    for name in IMAGES:
+        top = archives.pack([archives.entry("name", name.encode())])
+        made = archives.image([base, top], {"Cmd": ["/base", name]})
+        archive = archives.save_docker(checkout.room / "image.tar", name, made)
+        checkout.podwire("images", "load", str(archive))
+    pack(checkout.home, folder / "home.tar.xz")
+
+
 def write_interface(checkout: Checkout, folder: Path) -> None:
     """Write what the program itself can list; the rest of the folder is written by hand."""
     write_json(folder / "command-line.json", command_line(checkout))
@@ -185,7 +193,8 @@ def cluster(checkout: Checkout, *flags: str) -> Iterator[Kubectl]:
 
 WRITERS: dict[str, tuple[Callable[[Checkout, Path], None], ...]] = {
     "etcd": (write_etcd,),
-    "cluster": (write_flannel, write_calico),
+    "cluster": tuple(functools.partial(write_cluster, network) for network in NETWORKS),
+    "images": (write_images,),
     "interface": (write_interface,),
 }
 
