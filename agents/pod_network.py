@@ -13,6 +13,7 @@ Most methods and attributes are optional.  ``examples/own-network`` is a small, 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, Self
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     import argparse
     import asyncio
     import random
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
@@ -46,10 +47,9 @@ if TYPE_CHECKING:
     from podwire.etcd.client import EtcdClient
     from podwire.etcd.core.access import EtcdAccess
 
-    # Returns the environment of the daemon or controller with this name.  The node or control plane
-    # is ready when all of them have called ready() of their environment.
-    DaemonEnv = Callable[[str], RoleEnv]
-
+# Returns the environment of the daemon or controller with this name.  The node or control plane is
+# ready when all of them have called ready() of their environment.
+DaemonEnv = Callable[[str], "RoleEnv"]
 
 # The time limit of ``NodeNetwork.leave``; ``podwire down`` waits for it.
 LEAVE_S: Final = 1.0

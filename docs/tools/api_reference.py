@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import podwire
 from docs.tools import markdown_text as md
-from podwire import pytest_plugin
+from podwire import images, networks, pytest_plugin
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.testing import objects, observed, schedule, sync
@@ -19,10 +19,14 @@ from podwire.emulator.testing.serving import programs
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from types import ModuleType
 
 INTRODUCTION: Final = """\
-This page lists the names that `import podwire` provides, the types they return, and the pytest
-plugin. For an introduction with examples, see [Integration tests](testing.md)."""
+Podwire's public API is the module `podwire` with the pytest plugin, and two modules for extensions:
+[`podwire.networks`](#podwirenetworks) and [`podwire.images`](#podwireimages). Later releases keep
+these names working. All other modules are internal and may change, except that import paths which
+an earlier release documented remain as aliases. For an introduction with examples, see
+[Integration tests](testing.md)."""
 RESULTS: Final = (
     observed.Completed,
     observed.Trace,
@@ -43,6 +47,8 @@ INTERNAL: Final = frozenset(
 )
 # Instance attributes, which have no docstring.
 ATTRIBUTES: Final = {"Cluster": {"name: str": "The cluster's name, for `podwire --name`."}}
+# Type aliases, which have no docstring either.
+SUMMARIES: Final = {"DaemonEnv": "A function that returns the `RoleEnv` of a daemon, by its name."}
 SIGNATURE_WIDTH: Final = 80
 
 
@@ -51,6 +57,8 @@ def generate() -> str:
     blocks = ["# Python API", md.notice("docstrings"), md.paragraph(INTRODUCTION)]
     for name in podwire.__all__:
         found = getattr(podwire, name)
+        if found in (*RESULTS, *ERRORS):
+            continue
         blocks.append(f"## podwire.{name}")
         blocks += _class(found) if isinstance(found, type) else _function(found, name)
     blocks.append("## Result types")
@@ -59,8 +67,20 @@ def generate() -> str:
     blocks += ["## Type aliases", md.fenced("\n".join(_aliases()), "python"), "## Errors"]
     for error in ERRORS:
         blocks += [f"### {error.__name__}", _docstring(error.__doc__)]
-        blocks.append(f"Module: `{error.__module__}`. Base: `{_public_base(error).__name__}`.")
-    return md.page([*blocks, *_pytest_plugin()])
+        blocks.append(f"Base: `{_public_base(error).__name__}`.")
+    return md.page([*blocks, *_pytest_plugin(), *_extension(networks), *_extension(images)])
+
+
+def _extension(module: ModuleType) -> Iterator[str]:
+    """List the names of a module for extensions, each with the first paragraph of its docstring."""
+    yield f"## {module.__name__}"
+    yield _docstring(module.__doc__)
+    summaries = {
+        name: SUMMARIES.get(name) or getattr(module, name).__doc__.split("\n\n")[0]
+        for name in module.__all__
+    }
+    rows = [(md.code(name), _cell(text)) for name, text in summaries.items()]
+    yield md.table(("Name", "Description"), rows)
 
 
 def _public_base(error: type) -> type:
@@ -176,7 +196,6 @@ def _result(cls: type) -> Iterator[str]:
             typed = _signature(getattr(cls, name), name).removeprefix("def ")
         rows.append((md.code(typed), _cell(member.__doc__)))
     yield md.table(("Attribute", "Description"), rows)
-    yield f"Module: `{cls.__module__}`."
 
 
 def _aliases() -> Iterator[str]:

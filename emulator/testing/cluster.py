@@ -28,7 +28,6 @@ class Cluster(ClusterPrograms, ClusterFaults):
     packets.
 
     Invalid settings raise ``UsageError``, and entering the block raises ``PodwireError`` if the
-    cluster fails to start.  Both are in ``podwire.emulator.base.errors``.  Methods raise
-    ``ApiError`` (``podwire.emulator.kube.client.errors``) when the API server rejects a request.  A
+    cluster fails to start.  Methods raise ``ApiError`` when the API server rejects a request.  A
     ``namespace`` argument always defaults to ``"default"``.
     """

@@ -11,15 +11,19 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
-from podwire.agents.cni.runtime import bridged_pods
-from podwire.agents.pod_network import Network, NodeNetwork, require_subnets
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip
-from podwire.emulator.net.stack.ip.fib import Route
+from podwire.networks import (
+    Network,
+    NodeNetwork,
+    Prefix,
+    Route,
+    UsageError,
+    bridged_pods,
+    parse_ip,
+    require_subnets,
+)
 
 if TYPE_CHECKING:
-    from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.networks import DaemonEnv, Fields, Machine
 
 # Masquerade traffic that leaves the pod network, because outside hosts have no route to pods.
 MASQUERADE = """

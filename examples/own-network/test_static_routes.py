@@ -6,14 +6,12 @@ from typing import TYPE_CHECKING
 
 from static_routes import StaticRoutes
 
-from podwire.emulator.cluster.virtual.simulated import start_nodes
-from podwire.emulator.net.addr import Prefix
-from podwire.emulator.net.sim.world import World, simulate
+from podwire.networks import Prefix, World, simulate, start_nodes
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.networks import Sandbox
 
 NETWORK = StaticRoutes(Prefix.parse("10.244.0.0/16"))
 

@@ -1,33 +1,6 @@
 """The table of built-in images.
 
-An image is a module that defines ``IMAGE``.  For example, ``fortune.py``::
-
-    from typing import Final
-
-    from aiohttp import web
-
-    from podwire.emulator.userland.workloads.context import ContainerContext
-    from podwire.emulator.userland.workloads.httpd import serve_until_stopped
-    from podwire.emulator.userland.workloads.image import Image
-
-
-    async def fortune(ctx: ContainerContext) -> int:
-        async def handle(request: web.BaseRequest) -> web.StreamResponse:
-            return web.Response(text=f"{ctx.env['SAYING']}\\n")
-
-        await serve_until_stopped(ctx, handle, 80)
-        return 0
-
-
-    IMAGE: Final = Image(
-        names=("acme/fortune",),
-        size_bytes=1_000_000,
-        entrypoint=("/fortune",),
-        env={"SAYING": "You will go far."},
-        exposed_ports=("80/tcp",),
-        programs={"fortune": fortune},
-        summary="returns the value of $SAYING",
-    )
+An image is a module that defines ``IMAGE``; docs/images.md has an example.
 
 To add an image, write its module and add the name to ``IMAGES``.  Name the module like the image,
 with ``_`` for ``-``: it is then found without importing the others.  A program gets everything it

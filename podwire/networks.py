@@ -1,0 +1,105 @@
+"""The API for authors of pod networks.
+
+Subclass ``Network`` and ``NodeNetwork``, and register the network as an entry point of the group
+``podwire.networks``.  ``simulate`` and ``start_nodes`` test it in virtual time.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.exports import lazy
+
+if TYPE_CHECKING:
+    from podwire.agents.cni.runtime import bridged_pods
+    from podwire.agents.kubelet.core.sandbox import PodAttachment, PodNetwork, Sandbox
+    from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.pod_network import (
+        Cluster,
+        ControlPlane,
+        ControlPlaneNetwork,
+        DaemonEnv,
+        Demo,
+        Machine,
+        Network,
+        NodeNetwork,
+        Ports,
+        Verb,
+        require_subnets,
+    )
+    from podwire.emulator.base.errors import UsageError
+    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.cluster.virtual.simulated import SimulatedNode, start_nodes
+    from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.sim.fabric import LinkQuality
+    from podwire.emulator.net.sim.world import World, simulate
+    from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.shell.context import Command, ShellContext
+
+__all__ = [
+    "Cluster",
+    "Command",
+    "ControlPlane",
+    "ControlPlaneNetwork",
+    "DaemonEnv",
+    "Demo",
+    "Fields",
+    "Kernel",
+    "LinkQuality",
+    "Machine",
+    "NetNs",
+    "Network",
+    "NextHop",
+    "NodeNetwork",
+    "PodAttachment",
+    "PodNetwork",
+    "Ports",
+    "Prefix",
+    "RoleEnv",
+    "Route",
+    "RouteType",
+    "Sandbox",
+    "ShellContext",
+    "SimulatedNode",
+    "StackNetwork",
+    "UnderlayEntry",
+    "UsageError",
+    "Verb",
+    "World",
+    "bridged_pods",
+    "format_ip",
+    "parse_ip",
+    "require_subnets",
+    "simulate",
+    "start_nodes",
+]
+
+_SOURCES = {
+    "agents.cni.runtime": "bridged_pods",
+    "agents.kubelet.core.sandbox": "PodAttachment PodNetwork Sandbox",
+    "agents.node.underlay_map": "UnderlayEntry",
+    "agents.pod_network": (
+        "Cluster ControlPlane ControlPlaneNetwork DaemonEnv Demo Machine "
+        "Network NodeNetwork Ports Verb require_subnets"
+    ),
+    "emulator.base.errors": "UsageError",
+    "emulator.base.role": "RoleEnv",
+    "emulator.cluster.spec.fields": "Fields",
+    "emulator.cluster.virtual.simulated": "SimulatedNode start_nodes",
+    "emulator.net.addr": "Prefix format_ip parse_ip",
+    "emulator.net.aio.stack": "StackNetwork",
+    "emulator.net.sim.fabric": "LinkQuality",
+    "emulator.net.sim.world": "World simulate",
+    "emulator.net.stack.ip.fib": "NextHop Route RouteType",
+    "emulator.net.stack.kernel": "Kernel",
+    "emulator.net.stack.netns": "NetNs",
+    "emulator.userland.shell.context": "Command ShellContext",
+}
+
+# Type checkers see only the imports above, so they report misspelled names.
+if not TYPE_CHECKING:
+    __getattr__ = lazy(__name__, _SOURCES)
