@@ -122,7 +122,7 @@ class WeavePods:
         gateway = self._dataplane.addresses[0]
         pod.route_replace(Route(Prefix(0, 0), gateway=gateway, dev=IFNAME))
         # Nodes that saw the address elsewhere learn where it is now, as upstream's plugin does it.
-        pod.arp.announce(pod.device(IFNAME))
+        pod.arp.notify(pod.device(IFNAME))
 
     async def delete(self, container_id: str, netns: str) -> None:
         """Undo ``add``; missing parts are no error."""

@@ -330,6 +330,7 @@ class Links:
         if len(mac) != 6 or mac[0] & 1 or mac == ZERO_MAC:
             raise UsageError("RTNETLINK answers: Cannot assign requested address")
         master = device.master
+        self._ns.neigh.flush_device(device)  # neigh_changeaddr
         if isinstance(device, Bridge):
             device.set_mac(mac)
             self._notify(device)
@@ -398,7 +399,7 @@ class Links:
     def _notify(self, device: Device) -> None:
         """arp_notify: tell others the address of a device that is up (inetdev_event)."""
         if device.up and device.arp and self._ns.device_sysctl("arp_notify", device.name):
-            self._ns.arp.announce(device)
+            self._ns.arp.notify(device)
 
     def _move(self, device: Device, to: NetNs) -> None:
         """Give a device to another namespace: it goes down and loses addresses and routes."""

@@ -10,9 +10,10 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.ip.addressing import Addressing
+from podwire.emulator.net.stack.ip.arp import ArpLayer
 from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType, path_hash
 from podwire.emulator.net.stack.ip.icmp import IcmpLayer
-from podwire.emulator.net.stack.ip.neigh import ArpLayer, NeighbourTable
+from podwire.emulator.net.stack.ip.neigh import NeighbourTable
 from podwire.emulator.net.stack.ip.path import IP_FORWARD, REFUSALS, Ipv4Path
 from podwire.emulator.net.stack.links import Links
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, Packet

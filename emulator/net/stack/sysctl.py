@@ -77,12 +77,12 @@ class Sysctl(dict[str, int]):
     def __init__(self, kernel: Kernel) -> None:
         super().__init__()
         self._kernel = kernel
-        # False where no device can answer ARP for others, which each message asks.
-        self.may_proxy_arp = False
+        # False while no device answers or learns ARP for other hosts; each message checks it.
+        self.has_arp_settings = False
 
     def __setitem__(self, name: str, value: int) -> None:
         super().__setitem__(name, value)
-        self.may_proxy_arp |= name.endswith(".proxy_arp")
+        self.has_arp_settings |= name.endswith((".proxy_arp", ".proxy_arp_pvlan", ".arp_accept"))
         self._kernel.invalidate_flows()
 
     def read(self, name: str, devices: Iterable[str]) -> int | None:

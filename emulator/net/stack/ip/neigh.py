@@ -4,7 +4,7 @@ Theory of operation (net/core/neighbour.c, RFC 4861's states applied to ARP): a 
 known yet is INCOMPLETE; its packets wait while ARP sends three requests, one a second.  Without a
 reply it becomes FAILED and its packets are dropped as host unreachable.  A reply makes it REACHABLE
 for about 30 s; then it becomes STALE if unused, or DELAY if in use, and after 5 s PROBE: unicast
-requests, then FAILED.
+requests, then FAILED.  TCP progress with a neighbour confirms it without a request.
 
 Garbage collection follows net.ipv4.neigh.default.gc_thresh1 to 3 of the root namespace.  From the
 first threshold on, entries that were unused for gc_stale_time are removed periodically.  From the
@@ -15,18 +15,15 @@ namespace is counted separately.
 
 from __future__ import annotations
 
-import functools
 import math
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.errors import UsageError, WireError
-from podwire.emulator.net.addr import BROADCAST_MAC, ZERO_MAC, format_ip, format_mac
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, format_mac
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.records import NeighInfo, NeighState
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3, ROOT_ONLY
-from podwire.emulator.net.wire import arp
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
@@ -49,9 +46,10 @@ PERIODIC_GC_S: Final = 15.0  # half of base_reachable_time_ms (neigh_periodic_wo
 RETRANS_S: Final = 1.0  # retrans_time_ms
 BASE_REACHABLE_S: Final = 30.0  # base_reachable_time_ms, drawn between half and one and a half
 DELAY_PROBE_S: Final = 5.0  # delay_first_probe_time
+CONFIRMED_S: Final = 2 * DELAY_PROBE_S  # how long TCP progress replaces a probe
 MCAST_PROBES: Final = 3  # mcast_solicit
 UCAST_PROBES: Final = 3  # ucast_solicit
-USER_HZ: Final = 100  # the unit of proxy_delay
+LOCKTIME_S: Final = 1.0  # of several replies within this time, the first wins
 
 _VALID: Final = frozenset(
     (
@@ -138,6 +136,18 @@ class NeighbourTable:
         """True if there is an entry, whatever its state."""
         return (dev.index, ip) in self._entries
 
+    def is_resolving(self, dev: Device, ip: int) -> bool:
+        """True while a request for this neighbour awaits its reply."""
+        entry = self._entries.get((dev.index, ip))
+        return entry is not None and entry.state in (NeighState.INCOMPLETE, NeighState.PROBE)
+
+    def retry(self, dev: Device, ip: int) -> None:
+        """Repeat an unanswered request immediately, because the neighbour became reachable."""
+        if self.is_resolving(dev, ip):
+            entry = self._entries[dev.index, ip]
+            entry.probes -= 1
+            self._solicit(entry)
+
     def resolved(self, dev: Device, ip: int) -> bytes | None:
         """The MAC of a neighbour if it is known now."""
         entry = self._entries.get((dev.index, ip))
@@ -156,6 +166,8 @@ class NeighbourTable:
             self._ns.report_full("neighbour table", f"{limit} entries; raise {GC_THRESH3}")
             return None
         entry = self._entries[dev.index, ip] = Neighbour(dev, ip, now)
+        if not permanent:
+            self._ns.sockets.progress_at.setdefault(ip, -math.inf)
         self._schedule_gc()
         return entry
 
@@ -230,7 +242,10 @@ class NeighbourTable:
         """neigh_timer_handler."""
         entry.timer = None
         now = self._kernel.clock()
+        confirmed_at = self._ns.sockets.progress_at.get(entry.ip, -math.inf)
         match entry.state:
+            case NeighState.REACHABLE | NeighState.DELAY if now <= confirmed_at + CONFIRMED_S:
+                self._enter(entry, NeighState.REACHABLE, confirmed_at + self._reachable_s() - now)
             case NeighState.REACHABLE:
                 if now <= entry.used_at + DELAY_PROBE_S:
                     self._enter(entry, NeighState.DELAY, DELAY_PROBE_S)
@@ -263,20 +278,25 @@ class NeighbourTable:
     def _solicit(self, entry: Neighbour) -> None:
         """arp_solicit: broadcast a request, or in PROBE send it to the neighbour itself."""
         entry.probes += 1
-        dev = entry.dev
-        source = 0
-        if entry.queue and self._ns.is_local(entry.queue[0].src):
-            source = entry.queue[0].src
-        if not source:
-            source = self._ns.select_address(dev, entry.ip) or 0
         to = BROADCAST_MAC
         if entry.state is NeighState.PROBE and entry.mac is not None:
             to = entry.mac
-        message = arp.Arp(arp.REQUEST, dev.mac, source, ZERO_MAC, entry.ip)
-        dev.transmit(Skb(to, dev.mac, ETHERTYPE_ARP, message.emit()))
+        self._ns.arp.solicit(entry.dev, entry.ip, to, entry.queue[-1].src if entry.queue else 0)
 
-    def update(self, dev: Device, ip: int, mac: bytes, *, reply: bool, create: bool) -> None:
-        """Take a neighbour's address from ARP; only a reply confirms that it is reachable."""
+    def update(
+        self,
+        dev: Device,
+        ip: int,
+        mac: bytes,
+        *,
+        create: bool,
+        override: bool,
+        confirmed: bool = False,
+    ) -> None:
+        """Learn a neighbour's address from ARP (neigh_update).
+
+        ``confirmed`` is for a unicast reply; ``override`` ignores the lock time.
+        """
         entry = self._entries.get((dev.index, ip))
         if entry is None:
             if not create:
@@ -286,13 +306,17 @@ class NeighbourTable:
                 return
         if entry.state in (NeighState.PERMANENT, NeighState.NOARP):
             return
-        known = entry.mac
-        if known != mac:
-            entry.mac = mac
+        now = self._kernel.clock()
+        is_valid = entry.state in _VALID
+        is_new = not is_valid or entry.mac != mac
+        if is_new:
+            if is_valid and not override and now <= entry.updated_at + LOCKTIME_S:
+                return
+            entry.mac, entry.updated_at = mac, now
             self._kernel.invalidate_flows()
-        if reply:
+        if confirmed:
             self._enter(entry, NeighState.REACHABLE, self._reachable_s())
-        elif known != mac or entry.state is not NeighState.REACHABLE:
+        elif is_new:
             self._enter(entry, NeighState.STALE, None)
         queue, entry.queue = entry.queue, []
         for packet in queue:
@@ -337,6 +361,7 @@ class NeighbourTable:
             self._permanent -= 1
         self._idle.pop(entry, None)
         del self._entries[entry.dev.index, entry.ip]
+        self._ns.sockets.progress_at.pop(entry.ip, None)
         self._kernel.invalidate_flows()
 
     def dump(self) -> tuple[NeighInfo, ...]:
@@ -346,95 +371,3 @@ class NeighbourTable:
             NeighInfo(e.dev.name, e.ip, e.mac if e.state in _VALID else None, e.state)
             for _, e in found
         )
-
-
-# A bridge passes one message to all its ports: to as many pods as the node has.
-_parse: Final = functools.lru_cache(maxsize=1)(arp.Arp.parse)
-
-
-class ArpLayer:
-    """Receives and answers ARP messages of a namespace (net/ipv4/arp.c, arp_process)."""
-
-    def __init__(self, ns: NetNs) -> None:
-        self._ns = ns
-        self._delayed = 0
-
-    def receive(self, dev: Device, skb: Skb) -> None:
-        """Handle an ARP frame."""
-        ns = self._ns
-        try:
-            message = _parse(skb.data)
-        except WireError as error:
-            ns.count_drop(Drop(DropReason.BAD_HEADER, str(error)), skb)
-            return
-        if not dev.arp:
-            return
-        sender, target = message.sender_ip, message.target_ip
-        if message.op == arp.REQUEST:
-            ours = ns.is_local(target) and target >> 24 != 127
-            if ours or self._proxied(dev, target):
-                if sender:
-                    ns.neigh.update(dev, sender, message.sender_mac, reply=False, create=True)
-                # A unicast request (of PROBE) is answered at once, also by a proxy.
-                delay = (
-                    0 if ours or skb.dst == dev.mac else ns.neigh_sysctl("proxy_delay", dev.name)
-                )
-                if delay:
-                    self._answer_later(dev, message, delay)
-                else:
-                    self._answer(dev, message)
-                return
-        if message.op in (arp.REQUEST, arp.REPLY):
-            reply = message.op == arp.REPLY and skb.dst == dev.mac
-            ns.neigh.update(dev, sender, message.sender_mac, reply=reply, create=False)
-
-    def ignores(self, dev: Device, skb: Skb) -> bool:
-        """Whether ``receive`` would neither answer a request nor learn from it."""
-        try:
-            message = _parse(skb.data)
-        except WireError:
-            return False
-        return (
-            message.op == arp.REQUEST
-            and not self._ns.neigh.has(dev, message.sender_ip)
-            and not self._ns.is_local(message.target_ip)
-            and not self._proxied(dev, message.target_ip)
-        )
-
-    def announce(self, dev: Device) -> None:
-        """Tell the network who has the device's addresses now (inetdev_send_gratuitous_arp)."""
-        for address in self._ns.addressing.of(dev.name):
-            message = arp.Arp(arp.REQUEST, dev.mac, address.ip, ZERO_MAC, address.ip)
-            dev.transmit(Skb(BROADCAST_MAC, dev.mac, ETHERTYPE_ARP, message.emit()))
-
-    @staticmethod
-    def _answer(dev: Device, asked: arp.Arp) -> None:
-        answer = arp.Arp(arp.REPLY, dev.mac, asked.target_ip, asked.sender_mac, asked.sender_ip)
-        dev.transmit(Skb(asked.sender_mac, dev.mac, ETHERTYPE_ARP, answer.emit()))
-
-    def _answer_later(self, dev: Device, asked: arp.Arp, delay: int) -> None:
-        """pneigh_enqueue: a proxy waits up to proxy_delay, so that the owner may answer first."""
-        ns = self._ns
-        if self._delayed >= ns.neigh_sysctl("proxy_qlen", dev.name):
-            detail = f"dev {dev.name}: {self._delayed} proxy ARP replies are queued (proxy_qlen)"
-            ns.count_drop(Drop(DropReason.QUEUE_FULL, detail), None)
-            return
-        self._delayed += 1
-        kernel = ns.kernel
-
-        def answer() -> None:
-            self._delayed -= 1
-            if ns.devices.get(dev.name) is dev:
-                self._answer(dev, asked)
-
-        kernel.timers.at(kernel.clock() + kernel.rng.random() * delay / USER_HZ, answer)
-
-    def _proxied(self, dev: Device, target: int) -> bool:
-        """proxy_arp: answer for what is routed through another device."""
-        ns = self._ns
-        if not ns.sysctl.may_proxy_arp or not ns.device_sysctl("proxy_arp", dev.name):
-            return False
-        if not ns.forwards(dev.name):
-            return False
-        route = ns.route_output(target)
-        return route is not None and route.type == "unicast" and route.dev != dev.name

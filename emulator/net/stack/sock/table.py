@@ -69,6 +69,8 @@ class SocketTable(LocalDelivery):
         self._rng = rng
         self._secret = rng.getrandbits(64)
         self._connections: dict[Key, TcpConnection] = {}
+        # When TCP last made progress with each neighbour; the neighbour table manages the keys.
+        self.progress_at: dict[int, float] = {}
         self._listeners: dict[Endpoint, TcpListener] = {}
         self._syn_queue: dict[Key, TcpListener] = {}
         self._time_wait: dict[Key, TcpConnection] = {}
@@ -204,7 +206,13 @@ class SocketTable(LocalDelivery):
                 iss = (connection.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
                 self._forget(connection)
                 return self._deliver_to_listener(key, segment, iss)
-        connection.receive_segment(segment, now=self._clock())
+        if packet.src in self.progress_at:
+            before, now = (connection.snd.una, connection.rcv.next), self._clock()
+            connection.receive_segment(segment, now=now)
+            if before != (connection.snd.una, connection.rcv.next):
+                self.progress_at[packet.src] = now
+        else:
+            connection.receive_segment(segment, now=self._clock())
         self._touch(connection)
         return None
 
