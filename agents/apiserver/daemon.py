@@ -21,12 +21,14 @@ from podwire.agents.apiserver.handlers.rest import Rest
 from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
 from podwire.agents.apiserver.registry import bootstrap
 from podwire.agents.apiserver.registry.conversion import Converter
+from podwire.agents.apiserver.registry.crd_hooks import CustomResourceHooks, DefinitionHooks
 from podwire.agents.apiserver.registry.crds import Definitions
 from podwire.agents.apiserver.registry.objects import Objects
+from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
 from podwire.agents.apiserver.registry.services import ServiceAddresses
 from podwire.agents.apiserver.server import ApiServer
 from podwire.agents.apiserver.storage.cache import Cache
-from podwire.agents.apiserver.storage.worker_pool import Threads
+from podwire.agents.apiserver.storage.worker_pool import WorkerPool
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.host.sockets.guard import FOR_ALL
@@ -162,16 +164,13 @@ async def serve_at(
     roots = tuple(sorted({root.root for root in config.storage_roots.values()}))
     cache = Cache(store, env.log, roots)
     addresses = ServiceAddresses(config.service_cidr, config.node_port_range, env.rng)
-    objects = Objects(
-        cache,
-        store,
-        addresses,
-        env.clock.time,
-        env.rng,
-        config.storage_roots,
-        config.admissions,
-        Threads(there_are=config.has_threads),
-    )
+    workers = WorkerPool(enabled=config.has_threads)
+    objects = Objects(cache, store, env.clock.time, env.rng, config.admissions, workers)
+    service_hooks = ServiceHooks(objects, addresses)
+    definition_hooks = DefinitionHooks(objects, config.storage_roots)
+    objects.hooks.by_directory[SERVICE.directory] = service_hooks
+    objects.hooks.by_directory[CUSTOM_RESOURCE_DEFINITION.directory] = definition_hooks
+    objects.hooks.custom_resources = CustomResourceHooks(objects, definition_hooks)
     rest = Rest(objects)
     definitions = Definitions(registry, config.storage_roots)
 
@@ -196,9 +195,9 @@ async def serve_at(
     definitions.converter = Converter(calls, env.rng)
     authorize = None if gate is None else gate.may
     objects.admission = AdmissionControl(
-        cache, registry, calls, env.rng, env.log, objects.threads, authorize
+        cache, registry, calls, env.rng, env.log, workers, authorize
     )
-    authenticator = Authenticator(config.tokens, accounts, is_judged=config.rbac)
+    authenticator = Authenticator(config.tokens, accounts)
     review = TOKEN_REVIEW.strategy._replace(review=authenticator.review)
     registry.add(TOKEN_REVIEW._replace(strategy=review))
     handler = ApiServer(
@@ -245,7 +244,8 @@ async def serve_at(
                 trust=trust,
                 others=first,
             )
-            await objects.ip_addresses.repair(config.service_cidr)
+            await definition_hooks.finalize()
+            await service_hooks.ip_addresses.repair(config.service_cidr)
 
         await bootstrap_once()
         await aggregation.register()
@@ -254,7 +254,7 @@ async def serve_at(
 
             await create_defaults(objects, config.accounts)
         server = web.Server(
-            handler.handle, access_log=None, keepalive_timeout=KEEP_ALIVE_S, logger=env.log
+            handler.handle_http, access_log=None, keepalive_timeout=KEEP_ALIVE_S, logger=env.log
         )
         runner = web.ServerRunner(server, shutdown_timeout=0.5)
         await runner.setup()
@@ -275,7 +275,7 @@ async def serve_at(
             cache.end_watches()
             handler.heartbeats.close()
             await runner.cleanup()
-            objects.threads.close()
+            workers.close()
 
 
 def _trust(config: ApiServerConfig) -> Obj | None:

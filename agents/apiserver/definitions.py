@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.config import GZIP
-from podwire.agents.apiserver.protocol.protobuf import Decoder
 from podwire.emulator.kube.apimachinery.schema.shapes import ROOT
 from podwire.emulator.kube.apimachinery.shapes import Shapes
 
@@ -36,10 +35,9 @@ def with_types(resource: ResourceType) -> tuple[ResourceType, Shapes]:
     return resource._replace(schema=ROOT), resource.strategy.types()
 
 
-@functools.cache
-def protobuf_decoder() -> Decoder:
-    """The decoder of protobuf request bodies."""
-    return Decoder(_load("protobuf.json.gz"))
+def protobuf_tables() -> Any:
+    """The message tables for protobuf request bodies."""
+    return _load("protobuf.json.gz")
 
 
 @functools.cache

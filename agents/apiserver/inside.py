@@ -13,12 +13,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from aiohttp import web
 
-from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.handlers.watching import Watcher
-from podwire.agents.apiserver.protocol.call import Call
-from podwire.agents.apiserver.protocol.request import inner_request
-from podwire.agents.apiserver.storage.lists import Selection
-from podwire.agents.apiserver.storage.worker_pool import select
+from podwire.agents.apiserver.protocol.request import Request
+from podwire.agents.apiserver.storage.selection import Selection, select
 from podwire.emulator.kube.apimachinery.convert import from_storage
 from podwire.emulator.kube.apimachinery.status import StatusError, expired
 from podwire.emulator.kube.client.answers import WatchEvent
@@ -36,7 +33,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.aggregation.services import Aggregation
     from podwire.agents.apiserver.server import ApiServer
-    from podwire.agents.apiserver.storage.cache import Cache, Entry
+    from podwire.agents.apiserver.storage.cache import Cache
+    from podwire.agents.apiserver.storage.entries import Entry
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
     from podwire.emulator.kube.client.config import KubeConfig
@@ -87,7 +85,9 @@ class _InsideClient(RestClient):
     ) -> RawResponse:
         if self._aggregation.whose(path.strip("/").split("/")) is not None:
             return await super()._once(method, path, params, data, headers)
-        request = inner_request(method, path, params, data, {**self._headers, **(headers or {})})
+        request = Request.in_memory(
+            method, path, params, data or b"", {**self._headers, **(headers or {})}
+        )
         try:
             async with asyncio.timeout(REQUEST_TIMEOUT_S):
                 response = await self._handler.handle(request)
@@ -103,8 +103,7 @@ class _InsideClient(RestClient):
     ) -> Selection:
         kind = self._registry.get(resource.group, resource.version, resource.plural)
         selectors = {"labelSelector": label_selector, "fieldSelector": field_selector}
-        request = inner_request("GET", "", selectors, None, {})
-        return Selection.of(Call(request, UserInfo(""), kind, namespace, "", ""))
+        return Selection.parse(kind, namespace, "", selectors)
 
     async def list(
         self,

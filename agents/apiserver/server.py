@@ -6,7 +6,7 @@ import asyncio
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.apiserver.authentication.authenticator import user_object
+from podwire.agents.apiserver.authentication.authenticator import ANONYMOUS, user_object
 from podwire.agents.apiserver.handlers import health, subresources
 from podwire.agents.apiserver.handlers.batches import serve_batch
 from podwire.agents.apiserver.handlers.computed import Computed
@@ -14,6 +14,7 @@ from podwire.agents.apiserver.handlers.heartbeats import Heartbeats
 from podwire.agents.apiserver.handlers.metrics import Metrics
 from podwire.agents.apiserver.protocol.call import Call
 from podwire.agents.apiserver.protocol.negotiate import accepted, indent, respond
+from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import is_exhausted
 from podwire.emulator.base.stretches import Measured, StepClock
@@ -52,6 +53,8 @@ if TYPE_CHECKING:
 
 # A request that holds the event loop for longer is named in the log.
 MAX_STRETCH_S: Final = 0.25
+# What system:public-info-viewer may read.
+_PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
 _STREAMS: Final = ("log", "exec", "attach", "portforward")
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
 _WELL_FORMED_PATHS: Final = (
@@ -61,7 +64,7 @@ _WELL_FORMED_PATHS: Final = (
 
 
 class ApiServer:
-    """The request handler (for aiohttp's ``web.Server``)."""
+    """Authenticates, authorizes and routes requests."""
 
     def __init__(
         self,
@@ -80,7 +83,7 @@ class ApiServer:
         has_old_proxy: bool = False,
         gate: Gate | None = None,
     ) -> None:
-        """Without a ``gate`` every user may do everything."""
+        """Without a ``gate``, every authenticated user may do everything."""
         self._rest = rest
         self._has_old_proxy = has_old_proxy
         self._gate = gate
@@ -98,15 +101,19 @@ class ApiServer:
         self._log = log
         self._steps = StepClock()
         self.heartbeats = Heartbeats(
-            rest.objects, authenticator.user, self.handle, is_judged=gate is not None
+            rest.objects, authenticator.user, self.handle, has_rbac=gate is not None
         )
 
-    async def handle(
-        self, request: web.BaseRequest, user: UserInfo | None = None
-    ) -> web.StreamResponse:
-        """Answer one request; the ``user`` is known for those of a batch."""
+    async def handle_http(self, http: web.BaseRequest) -> web.StreamResponse:
+        """Serve a request of aiohttp's ``web.Server``."""
+        return await self.handle(Request.from_http(http))
+
+    async def handle(self, request: Request, user: UserInfo | None = None) -> web.StreamResponse:
+        """Serve one request; ``user`` is given if the caller has already authenticated it."""
         try:
             user = user or self._authenticator.user(request)
+            if user is ANONYMOUS and self._gate is None:
+                _require_public(request)
             if request.path == BATCH_PATH:
                 return await serve_batch(request, functools.partial(self.handle, user=user))
             if self._gate is not None:
@@ -136,16 +143,16 @@ class ApiServer:
             response.headers.setdefault("Audit-Id", new_uid(self._rng))
         return response
 
-    def _unexpected(self, request: web.BaseRequest, error: Exception) -> StatusError:
+    def _unexpected(self, request: Request, error: Exception) -> StatusError:
         """One bad request must not end the server."""
         text = f"{type(error).__name__}: {error}"
         if is_exhausted(error):
-            self._log.error("%s %s failed: %s", request.method, request.path_qs, text)
+            self._log.error("%s %s failed: %s", request.method, request.target, text)
             return unavailable(text)
-        self._log.exception("%s %s failed", request.method, request.path_qs)
+        self._log.exception("%s %s failed", request.method, request.target)
         return internal(text)
 
-    def _note_stretch(self, request: web.BaseRequest, longest_s: float) -> None:
+    def _note_stretch(self, request: Request, longest_s: float) -> None:
         if longest_s > MAX_STRETCH_S:
             self._log.info(
                 "%s %s blocked the event loop for %.2f s", request.method, request.path, longest_s
@@ -159,10 +166,10 @@ class ApiServer:
             headers["Retry-After"] = str(retry)
         return respond(error.to_status(), status=error.code, headers=headers)
 
-    async def _route(self, request: web.BaseRequest, user: UserInfo) -> web.StreamResponse:
+    async def _route(self, request: Request, user: UserInfo) -> web.StreamResponse:
         parts = [part for part in request.path.split("/") if part]
         if (remote := self._aggregation.whose(parts)) is not None:
-            return await self._aggregation.serve(request, user, remote)
+            return await self._aggregation.serve(request.connection, user, remote)
         match parts:
             case []:
                 self._only_get(request)
@@ -198,12 +205,10 @@ class ApiServer:
                 return await self._resource(request, user, group, version, rest)
         raise no_such_path()
 
-    async def _openapi(
-        self, request: web.BaseRequest, version: str, path: str
-    ) -> web.StreamResponse:
+    async def _openapi(self, request: Request, version: str, path: str) -> web.StreamResponse:
         from podwire.agents.apiserver.openapi import documents as openapi
 
-        apart, custom = self._rest.objects.threads.apart, self._definitions
+        apart, custom = self._rest.objects.workers.run, self._definitions
         if version == "v2" and not path:
             theirs = await self._aggregation.schemas()
             return await apart(lambda: openapi.v2(request, custom, theirs))
@@ -213,13 +218,13 @@ class ApiServer:
         raise no_such_path()
 
     @staticmethod
-    def _only_get(request: web.BaseRequest) -> None:
+    def _only_get(request: Request) -> None:
         if request.method not in ("GET", "HEAD"):
             raise method_not_allowed()
 
     async def _resource(
         self,
-        request: web.BaseRequest,
+        request: Request,
         user: UserInfo,
         group: str,
         version: str,
@@ -273,7 +278,7 @@ class ApiServer:
         await self._rest.ask(call, "CONNECT", options)
 
     async def _old_proxy(
-        self, request: web.BaseRequest, user: UserInfo, rest: list[str]
+        self, request: Request, user: UserInfo, rest: list[str]
     ) -> web.StreamResponse:
         """``proxy/namespaces/NAMESPACE/services/NAME/PATH``, as until 2018; also pods and nodes."""
         namespace = ""
@@ -339,7 +344,7 @@ class ApiServer:
         if call.subresource in _STREAMS:
             if call.subresource != "log":
                 await self._connect(call)
-            return await self._nodes.serve(call)
+            return await subresources.pod_stream(self._nodes, call)
         match call.subresource:
             case "scale":
                 return await subresources.scale(self._rest, call)
@@ -352,6 +357,14 @@ class ApiServer:
             case "finalize":
                 return await subresources.finalize(self._rest, call)
         return await self._object(call)
+
+
+def _require_public(request: Request) -> None:
+    """Raise StatusError 403 unless anonymous users may read the path."""
+    if request.path not in _PUBLIC_PATHS:
+        from podwire.agents.apiserver.rbac.core.attributes import attributes_of, refusal
+
+        raise refusal(ANONYMOUS, attributes_of(request.method, request.path, request.query))
 
 
 def _noting(resource: ResourceType, note: Callable[[Obj, Obj], None], user: Obj) -> ResourceType:

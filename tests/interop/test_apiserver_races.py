@@ -19,9 +19,11 @@ from podwire.agents.apiserver.protocol.forms import OBJECT_KINDS, Form
 from podwire.agents.apiserver.protocol.negotiate import accepted
 from podwire.agents.apiserver.proxy.streams import MAX_WAITING_FRAMES, STDIN, _SpdyConnection
 from podwire.agents.apiserver.registry.objects import Objects
+from podwire.agents.apiserver.registry.service_hooks import ServiceHooks
 from podwire.agents.apiserver.registry.services import ServiceAddresses
-from podwire.agents.apiserver.storage.cache import Cache, Entry, Event, object_key
-from podwire.agents.apiserver.storage.lists import Selection
+from podwire.agents.apiserver.storage.cache import Cache, object_key
+from podwire.agents.apiserver.storage.entries import Entry, Event
+from podwire.agents.apiserver.storage.selection import Selection
 from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.kube.apimachinery.fieldselector import FieldSelector
@@ -64,7 +66,9 @@ class Setup:
         self.cache = Cache(self.store, logging.getLogger("test"))
         rng = seeded_rng(1, "races")
         self.addresses = ServiceAddresses("10.96.0.0/12", (30000, 32767), rng)
-        self.objects = Objects(self.cache, self.store, self.addresses, lambda: 1.7e9, rng)
+        self.objects = Objects(self.cache, self.store, lambda: 1.7e9, rng)
+        hooks = ServiceHooks(self.objects, self.addresses)
+        self.objects.hooks.by_directory["services/specs"] = hooks
 
 
 @pytest.fixture

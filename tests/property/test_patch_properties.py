@@ -8,7 +8,8 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.agents.apiserver.definitions import protobuf_decoder, shapes
+from podwire.agents.apiserver.definitions import shapes
+from podwire.agents.apiserver.protocol.protobuf import protobuf_decoder
 from podwire.agents.apiserver.proxy.spdy import SpdyError, SpdyServer
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.kube.apimachinery import strict

@@ -23,13 +23,12 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Awaitable, Callable
 
-    from podwire.agents.apiserver.admission.core.request import Asked
     from podwire.agents.apiserver.admission.policies import Policies
     from podwire.agents.apiserver.admission.webhooks import Caller, Webhooks
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.protocol.call import Call, RequestInfo
     from podwire.agents.apiserver.storage.cache import Cache
-    from podwire.agents.apiserver.storage.worker_pool import Threads
+    from podwire.agents.apiserver.storage.worker_pool import WorkerPool
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
@@ -67,7 +66,7 @@ class AdmissionControl:
         caller: Caller,
         rng: random.Random,
         log: logging.Logger,
-        threads: Threads,
+        workers: WorkerPool,
         authorize: Authorize | None = None,
     ) -> None:
         """Without ``authorize`` every user may do everything."""
@@ -76,7 +75,7 @@ class AdmissionControl:
         self._caller = caller
         self._rng = rng
         self._log = log
-        self._threads = threads
+        self._workers = workers
         self._authorize = authorize
         self._made: Webhooks | None = None
         self._bound: Policies | None = None
@@ -118,7 +117,7 @@ class AdmissionControl:
             # Few clusters have any.
             from podwire.agents.apiserver.admission.webhooks import Webhooks
 
-            self._made = Webhooks(self._caller, self, self._rng, self._log, self._threads)
+            self._made = Webhooks(self._caller, self, self._rng, self._log, self._workers)
         return self._made
 
     @property
@@ -130,9 +129,13 @@ class AdmissionControl:
             self._bound = Policies(self._stored, self._registry, self)
         return self._bound
 
-    async def ask(self, call: Call, operation: str, obj: Obj, old: Obj | None = None) -> Asked:
+    async def ask(
+        self, call: Call, operation: str, obj: Obj, old: Obj | None = None
+    ) -> RequestInfo:
         """Ask about a request to a subresource with a kind of its own, and change it in place."""
-        asked = call.asked("CreateOptions" if operation != "UPDATE" else "UpdateOptions")
+        request_info = call.request_info(
+            "CreateOptions" if operation != "UPDATE" else "UpdateOptions"
+        )
         if self.concerns(call.resource, call.namespace):
             request = AdmissionRequest(
                 operation,
@@ -142,14 +145,14 @@ class AdmissionControl:
                 call.name,
                 obj,
                 old,
-                asked,
+                request_info,
             )
             patched = await self.mutate(request)
             if patched is not None:
                 obj.clear()
                 obj |= patched
             await self.validate(request)
-        return asked
+        return request_info
 
     async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Obj:
         """The new object as it will be stored; StatusError if somebody refuses it.
@@ -177,7 +180,7 @@ class AdmissionControl:
             meta = patched.setdefault("metadata", {})
             meta |= {key: obj["metadata"][key] for key in _IDENTITY if key in obj["metadata"]}
             patched |= {key: obj[key] for key in ("kind", "apiVersion")}
-            await self._threads.apart(partial(complete_create, request.resource, patched))
+            await self._workers.run(partial(complete_create, request.resource, patched))
         return patched
 
     async def update(
@@ -224,7 +227,7 @@ class AdmissionControl:
             if has_policies:
                 work = partial(self._policies.mutate, request, policies)
                 is_meant = self._policies.may_change(request)
-                request = await self._threads.apart(work) if is_meant else work()
+                request = await self._workers.run(work) if is_meant else work()
             if has_hooks:
                 request = await self._webhooks.mutate(self._stored(MUTATING), request, hooks)
             if not (policies.wants_repeat or hooks.wants_repeat):
@@ -238,7 +241,7 @@ class AdmissionControl:
         if request.operation in ("CREATE", "UPDATE") and request.obj is not None:
             self._secure(request)
         if self._has(BINDINGS) and self._policies.may_refuse(request):
-            await self._threads.apart(partial(self._policies.validate, request))
+            await self._workers.run(partial(self._policies.validate, request))
         if self._has(VALIDATING):
             await self._webhooks.validate(self._stored(VALIDATING), request)
 
@@ -302,12 +305,12 @@ class AdmissionControl:
         def decide(question: Question, verb: str) -> Decision:
             if self._authorize is None:
                 return Decision(True)
-            user = request.asked.user
+            user = request.request_info.user
             if question.user:
                 user = type(user)(question.user, _account_groups(question.user))
-            asked = {**question._asdict(), "verb": verb}
-            del asked["user"]
-            return Decision(*self._authorize(user, asked))
+            request_info = {**question._asdict(), "verb": verb}
+            del request_info["user"]
+            return Decision(*self._authorize(user, request_info))
 
         resource = request.resource
         about = Question(
@@ -347,7 +350,7 @@ class AdmissionControl:
             resource = request.resource
             raise errors.forbidden(resource.plural, resource.group, request.name, text)
         if found := podsecurity.findings(limits["warn"], meta, spec):
-            request.asked.warnings.append(
+            request.request_info.warnings.append(
                 f'would violate PodSecurity "{limits["warn"]}": {podsecurity.told(found)}'
             )
 
@@ -374,11 +377,11 @@ class AdmissionControl:
                 reasons = ", ".join(each.reason for each in found)
                 by_reason.setdefault(reasons, []).append(name_of(pod))
         if by_reason:
-            request.asked.warnings.append(
+            request.request_info.warnings.append(
                 f'existing pods in namespace "{request.name}" violate the new PodSecurity enforce '
                 f'level "{new}"'
             )
-        request.asked.warnings.extend(
+        request.request_info.warnings.extend(
             sorted(f"{_some(names)}: {reasons}" for reasons, names in by_reason.items())
         )
 

@@ -157,7 +157,7 @@ class Policies:
             actions = items(binding, "spec", "validationActions")
             for refusal in found:
                 if "Warn" in actions:
-                    request.asked.warnings.append(
+                    request.request_info.warnings.append(
                         f"Validation failed for ValidatingAdmissionPolicy '{name_of(policy)}' with "
                         f"binding '{name_of(binding)}': {refusal.message}"
                     )

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
-    from podwire.agents.apiserver.storage.worker_pool import Threads
+    from podwire.agents.apiserver.storage.worker_pool import WorkerPool
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 
@@ -50,13 +50,13 @@ class Webhooks:
         surroundings: Surroundings,
         rng: random.Random,
         log: logging.Logger,
-        threads: Threads,
+        workers: WorkerPool,
     ) -> None:
         self._caller = caller
         self._around = surroundings
         self._rng = rng
         self._log = log
-        self._threads = threads
+        self._workers = workers
 
     async def _concerned(self, hook: Obj, request: AdmissionRequest) -> _Call | None:
         """Whether to ask a webhook; StatusError if that cannot be told."""
@@ -73,7 +73,7 @@ class Webhooks:
 
             names = self._around.names(request, version, "")
             try:
-                if not await self._threads.apart(lambda: conditions_fit(conditions, names)):
+                if not await self._workers.run(lambda: conditions_fit(conditions, names)):
                     return None
             except ConditionError as error:
                 if hook.get("failurePolicy") == "Ignore":
@@ -87,7 +87,7 @@ class Webhooks:
     ) -> review.Answer | None:
         """The answer of a webhook; None if it has failed and may; StatusError if it refuses."""
         hook, name = call.hook, str(call.hook["name"])
-        if request.asked.dry_run and hook.get("sideEffects") not in ("None", "NoneOnDryRun"):
+        if request.request_info.dry_run and hook.get("sideEffects") not in ("None", "NoneOnDryRun"):
             raise review.no_dry_run(name)
         shown = request._replace(
             obj=self._around.converted(request, request.obj, call.version),
@@ -104,7 +104,7 @@ class Webhooks:
                 self._log.warning("%s; its failurePolicy is Ignore", text)
                 return None
             raise internal(text) from None
-        request.asked.warnings.extend(answer.warnings)
+        request.request_info.warnings.extend(answer.warnings)
         if not answer.allowed:
             raise review.denied(name, answer.result)
         return answer
@@ -150,8 +150,10 @@ class Webhooks:
     async def validate(self, configurations: Iterable[Obj], request: AdmissionRequest) -> None:
         """Ask all validating webhooks at once; StatusError if one refuses."""
         calls = [await self._concerned(hook, request) for _, hook in _hooks(configurations)]
-        asked = [self._ask(call, request, mutates=False) for call in calls if call is not None]
-        answers: list[Any] = await asyncio.gather(*asked, return_exceptions=True)
+        request_info = [
+            self._ask(call, request, mutates=False) for call in calls if call is not None
+        ]
+        answers: list[Any] = await asyncio.gather(*request_info, return_exceptions=True)
         for answer in answers:
             if isinstance(answer, BaseException):
                 raise answer

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.agents.apiserver.storage.cache import Entry
+    from podwire.agents.apiserver.storage.entries import Entry
     from podwire.emulator.kube.apimachinery.resources import Registry
 
 

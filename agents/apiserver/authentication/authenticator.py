@@ -1,8 +1,4 @@
-"""Authentication by bearer token, service account token or client certificate.
-
-Without RBAC every authenticated user may do everything, and anonymous requests reach health and
-version endpoints only; with it, ``rbac/`` judges what a user asks for.
-"""
+"""Authentication by bearer token, service account token or client certificate."""
 
 from __future__ import annotations
 
@@ -20,8 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Protocol
 
-    from aiohttp import web
-
+    from podwire.agents.apiserver.protocol.request import Request
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import User
 
@@ -32,8 +27,6 @@ if TYPE_CHECKING:
             """The user; None for an invalid token."""
 
 
-# What system:public-info-viewer may see.
-OPEN_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
 ANONYMOUS: Final = UserInfo("system:anonymous", ("system:unauthenticated",))
 _AUTHENTICATED: Final = "system:authenticated"
 _WS_TOKEN: Final = "base64url.bearer.authorization.k8s.io."
@@ -46,37 +39,22 @@ class Authenticator:
         self,
         tokens: Mapping[str, UserInfo],
         accounts: SignedTokens | None = None,
-        *,
-        is_judged: bool = False,
     ) -> None:
-        """``is_judged``: what anonymous requests may do is decided elsewhere."""
-        self._is_judged = is_judged
         self._accounts = accounts
         self._tokens = {
             token.encode(): UserInfo(user.name, (*user.groups, _AUTHENTICATED))
             for token, user in tokens.items()
         }
 
-    def user(self, request: web.BaseRequest) -> UserInfo:
-        """The user; StatusError 401 for invalid credentials.
-
-        A request without credentials is from ``system:anonymous``: StatusError 403 unless its path
-        is open to everybody.
-        """
+    def user(self, request: Request) -> UserInfo:
+        """Return the user, ANONYMOUS without credentials; StatusError 401 for invalid ones."""
         token = self._token(request)
         if token is not None:
             user = self._user_of(token)
             if user is None:
                 raise unauthorized()
             return user
-        user_of_certificate = _certificate_user(request)
-        if user_of_certificate is not None:
-            return user_of_certificate
-        if self._is_judged or request.path in OPEN_PATHS:
-            return ANONYMOUS
-        from podwire.agents.apiserver.rbac.core.attributes import attributes_of, refusal
-
-        raise refusal(ANONYMOUS, attributes_of(request.method, request.path, request.query))
+        return _certificate_user(request) or ANONYMOUS
 
     def _user_of(self, token: bytes) -> UserInfo | None:
         for known, user in self._tokens.items():
@@ -101,7 +79,7 @@ class Authenticator:
         return status
 
     @staticmethod
-    def _token(request: web.BaseRequest) -> bytes | None:
+    def _token(request: Request) -> bytes | None:
         kind, _, value = request.headers.get("Authorization", "").partition(" ")
         if kind.lower() == "bearer" and value.strip():
             return value.strip().encode()
@@ -117,7 +95,7 @@ class Authenticator:
 
 
 def user_object(user: UserInfo) -> Obj:
-    """A user as reviews show him."""
+    """Return a user in the form that reviews use."""
     info: Obj = {"username": user.name}
     if user.uid:
         info["uid"] = user.uid
@@ -127,10 +105,8 @@ def user_object(user: UserInfo) -> Obj:
     return info
 
 
-def _certificate_user(request: web.BaseRequest) -> UserInfo | None:
-    if request.transport is None:
-        return None
-    certificate = request.transport.get_extra_info("peercert")
+def _certificate_user(request: Request) -> UserInfo | None:
+    certificate = request.peer_certificate
     if not certificate:
         return None
     name = ""

@@ -15,6 +15,8 @@ from podwire.emulator.kube.apimachinery.status import no_such_path
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.agents.apiserver.protocol.request import Request
+
 FOLDER: Final = Path(__file__).parent / "app"
 MEDIA_TYPES: Final = {
     ".css": "text/css",
@@ -40,7 +42,7 @@ POLICY: Final = "; ".join(
 _NAME: Final = re.compile(r"[a-z][a-z0-9-]*(\.[a-z]+)?")
 
 
-def serve(request: web.BaseRequest, parts: Sequence[str]) -> web.StreamResponse:
+def serve(request: Request, parts: Sequence[str]) -> web.StreamResponse:
     """Answer GET of ``/ui`` followed by ``parts``.  StatusError 404."""
     if not parts and not request.path.endswith("/"):
         # Relative: a proxy may have put a prefix before the path.

@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING
 
 import msgpack
 from aiohttp import web
+from multidict import CIMultiDict
 
 from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import JSON, respond
-from podwire.agents.apiserver.protocol.request import inner_request
+from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.client.batches import BATCH_TYPE, BATCHED, MAX_REQUESTS
 
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 async def serve_batch(
-    request: web.BaseRequest, handle: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+    request: Request, handle: Callable[[Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
     """StatusError if it is no batch; then none of its requests is done."""
     if request.method != "POST":
@@ -31,10 +32,10 @@ async def serve_batch(
     if (media := bodies.media_type(request)) != BATCH_TYPE:
         raise errors.unsupported_media_type(media, (BATCH_TYPE,))
     requests = []
-    for method, path, media, data in _read(await bodies.read(request)):
-        headers = request.headers.copy()
+    for method, path, media, data in _read(await request.read()):
+        headers = CIMultiDict(request.headers)
         headers.update({"Content-Type": media, "Accept": JSON})
-        requests.append(inner_request(method, path, None, data, headers))
+        requests.append(Request.in_memory(method, path, None, data, headers))
         # As the handler sees it, which is not as it was written.
         if not BATCHED.fullmatch(f"{method} {requests[-1].path}"):
             raise errors.bad_request(f"{method} {path} is not allowed in a batch")

@@ -15,6 +15,7 @@ from podwire.emulator.kube.apimachinery.status import no_such_path
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.aggregation.services import Aggregation
+    from podwire.agents.apiserver.protocol.request import Request
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
@@ -50,7 +51,7 @@ class Discovery:
             found = self._made[path, version] = (data, etag)
         return found
 
-    def root(self, request: web.BaseRequest, path: str) -> web.StreamResponse:
+    def root(self, request: Request, path: str) -> web.StreamResponse:
         """``/api`` or ``/apis``, in the form the client asks for."""
         wanted = accepted(request.headers.get("Accept", ""), kinds=_AGGREGATED)
         if wanted.kind:
@@ -65,7 +66,7 @@ class Discovery:
         data, _ = self._document(path, "", self._versions if path == "/api" else self._groups)
         return respond(data, headers={"Vary": "Accept"}, media=wanted.media)
 
-    def group(self, request: web.BaseRequest, group: str) -> web.StreamResponse:
+    def group(self, request: Request, group: str) -> web.StreamResponse:
         """``/apis/<group>``; StatusError 404."""
         media = accepted(request.headers.get("Accept", "")).media
         for entry in self._groups()["groups"]:
@@ -73,7 +74,7 @@ class Discovery:
                 return respond({"kind": "APIGroup", "apiVersion": "v1", **entry}, media=media)
         raise no_such_path()
 
-    def resources(self, request: web.BaseRequest, group: str, version: str) -> web.StreamResponse:
+    def resources(self, request: Request, group: str, version: str) -> web.StreamResponse:
         """``/api/v1`` or ``/apis/<group>/<version>``; StatusError 404."""
         if version not in self._registry.groups().get(group, ()):
             raise no_such_path()

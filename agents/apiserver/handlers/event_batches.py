@@ -11,14 +11,18 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.protocol import body as bodies
 from podwire.agents.apiserver.protocol.negotiate import JSON, respond
+from podwire.agents.apiserver.storage.cache import object_key
 from podwire.emulator.kube.apimachinery import status as errors
+from podwire.emulator.kube.apimachinery.convert import to_storage
 from podwire.emulator.kube.apimachinery.kinds.core.event import KIND as EVENT
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
+from podwire.emulator.kube.apimachinery.lifecycle import check_namespace, prepare_create
+from podwire.emulator.kube.apimachinery.objects import Obj, dump_json, items, name_of
 
 if TYPE_CHECKING:
     from aiohttp import web
 
-    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.protocol.call import Call, RequestInfo
     from podwire.agents.apiserver.registry.objects import Objects
 
 # Events of one request; etcd allows as many operations in a transaction.
@@ -30,7 +34,7 @@ async def create_events(objects: Objects, call: Call) -> web.StreamResponse:
     resource = call.resource
     if resource is not EVENT:
         raise errors.unsupported_media_type(bodies.media_type(call.request), bodies.ACCEPTED)
-    data = await bodies.read(call.request)
+    data = await call.request.read()
     found = items(bodies.decode(data, JSON, "", resource.kind), "items")
     if not 0 < len(found) <= MAX_EVENTS:
         raise errors.bad_request(
@@ -47,5 +51,29 @@ async def create_events(objects: Objects, call: Call) -> web.StreamResponse:
         )[0]
         for event in found
     ]
-    await objects.create_events(events, call.namespace, call.asked("CreateOptions"))
+    await _store(objects, events, call.namespace, call.request_info("CreateOptions"))
     return respond(errors.status_object("Success", code=201), status=201)
+
+
+async def _store(
+    objects: Objects, events: list[Obj], namespace: str, request_info: RequestInfo
+) -> None:
+    """Store Events, in one transaction if possible; skip those that already exist."""
+    await objects.cache.fresh()
+    check_namespace(EVENT, "", namespace, objects.peek(NAMESPACE, "", namespace))
+    if not (objects.limits.has_quota(namespace) or objects.has_admission(EVENT, namespace)):
+        stored = []
+        for event in events:
+            prepare_create(EVENT, event, namespace=namespace, now=objects.now(), rng=objects.rng)
+            key = object_key(EVENT.directory, namespace, name_of(event))
+            stored.append((key, dump_json(to_storage(EVENT, event))))
+        written = await objects.store.create_all(stored, EVENT.strategy.ttl_s)
+        if written.done:
+            objects.cache.wrote(written.revision)
+            return
+    for event in events:
+        try:
+            await objects.create(EVENT, event, namespace, request_info=request_info)
+        except errors.StatusError as error:
+            if error.reason != "AlreadyExists":
+                raise

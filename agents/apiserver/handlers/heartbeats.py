@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import re
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import orjson
+from multidict import CIMultiDict
 
-from podwire.agents.apiserver.protocol.request import inner_request
+from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.kube.apimachinery.kinds.coordination.lease import KIND as LEASE
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 from podwire.emulator.kube.client.heartbeats import DONE, LEASES_OF_NODES, UPGRADED
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.objects import Obj
 
-    Handle = Callable[[web.BaseRequest, UserInfo], Awaitable[web.StreamResponse]]
+    Handle = Callable[[Request, UserInfo], Awaitable[web.StreamResponse]]
 
 NAMESPACE: Final = "kube-node-lease"
 # A connection without a line for so long is closed; the kubelet makes another.
@@ -60,14 +60,14 @@ class Heartbeats:
     def __init__(
         self,
         objects: Objects,
-        user_of: Callable[[web.BaseRequest], UserInfo],
+        user_of: Callable[[Request], UserInfo],
         handle: Handle,
         *,
-        is_judged: bool,
+        has_rbac: bool,
     ) -> None:
-        """``handle`` answers any request; ``is_judged``: not every user may do everything."""
+        """``handle`` serves a regular request, which is always needed with RBAC."""
         self._objects, self._user_of, self._handle = objects, user_of, handle
-        self._is_judged = is_judged
+        self._has_rbac = has_rbac
         self._connections: set[asyncio.StreamWriter] = set()
 
     def close(self) -> None:
@@ -75,12 +75,12 @@ class Heartbeats:
         for writer in self._connections:
             writer.close()
 
-    async def serve(self, request: web.BaseRequest) -> NoReturn:
+    async def serve(self, request: Request) -> NoReturn:
         """Upgrade, and serve until a patch fails or none comes; StatusError for a wrong request."""
         name = request.path.removeprefix(LEASES_OF_NODES)
         if request.method != "GET" or not name or "/" in name:
             raise bad_request(f"heartbeats require a GET request to {LEASES_OF_NODES}NODE")
-        async with taken_over(request, UPGRADED) as (reader, writer):
+        async with taken_over(request.connection, UPGRADED) as (reader, writer):
             self._connections.add(writer)
             # The kubelet tries the usual way then, which tells it what is wrong.
             with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError, StatusError):
@@ -92,18 +92,31 @@ class Heartbeats:
                     self._connections.remove(writer)
         raise AssertionError("unreachable: the request ends with its connection")
 
-    async def _renew(self, request: web.BaseRequest, name: str, patch: bytes) -> bool:
-        user = self._user_of(request)  # his token may have expired
-        if not self._is_judged:
+    async def _renew(self, request: Request, name: str, patch: bytes) -> bool:
+        user = self._user_of(request)  # the token may have expired
+        if not self._has_rbac:
             with contextlib.suppress(orjson.JSONDecodeError):
-                change = functools.partial(renewed, patch=orjson.loads(patch))
-                if await self._objects.replace_valid(LEASE, NAMESPACE, name, change):
+                if await self._store_directly(name, orjson.loads(patch)):
                     return True
-        headers = request.headers.copy()
+        headers = CIMultiDict(request.headers)
         del headers["Upgrade"]
         headers["Content-Type"] = "application/merge-patch+json"
-        usual = inner_request("PATCH", request.raw_path.partition("?")[0], None, patch, headers)
+        usual = Request.in_memory("PATCH", request.target.partition("?")[0], None, patch, headers)
         return (await self._handle(usual, user)).status == 200
+
+    async def _store_directly(self, name: str, patch: Any) -> bool:
+        """Store a renewal without validation; return False if it needs a regular PATCH."""
+        objects = self._objects
+        await objects.cache.fresh()
+        old = objects.peek(LEASE, NAMESPACE, name)
+        if old is None or old["metadata"].get("managedFields"):
+            return False
+        if objects.has_admission(LEASE, NAMESPACE):
+            return False
+        new = renewed(old, patch)
+        if new is None or new == old:
+            return False
+        return await objects.writer.replace(LEASE, NAMESPACE, new, old) is not None
 
 
 async def _line(reader: asyncio.StreamReader) -> bytes:

@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.agents.apiserver.protocol.negotiate import respond
-from podwire.agents.apiserver.storage.lists import Selection
-from podwire.agents.apiserver.storage.worker_pool import select
+from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
@@ -57,7 +56,7 @@ class Metrics:
         else:
             await objects.cache.fresh()
         entries = objects.bucket(source).snapshot()
-        found = await select(entries, Selection.of(call._replace(resource=source)).matches)
+        found = await select(entries, call._replace(resource=source).selection().matches)
         chosen = [entry.obj for entry in found]
         out = await (self._of_pods(chosen) if is_pods else self._of_nodes(chosen))
         if call.name:

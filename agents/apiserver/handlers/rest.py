@@ -13,11 +13,10 @@ from podwire.agents.apiserver.protocol.forms import LIST_KINDS, OBJECT_KINDS, Fo
 from podwire.agents.apiserver.protocol.negotiate import YAML, accepted, respond
 from podwire.agents.apiserver.protocol.patching import APPLY, PATCH_TYPES, apply_patch
 from podwire.agents.apiserver.registry.conversion import seen
-from podwire.agents.apiserver.storage.lists import ListPages, Selection
-from podwire.agents.apiserver.storage.worker_pool import select
+from podwire.agents.apiserver.storage.lists import ListPages
+from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.fielderrors import Text, invalid, required
-from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, delete_options
 from podwire.emulator.kube.apimachinery.objects import Obj, apart, dig, dump_json, name_of
 from podwire.emulator.kube.apimachinery.patch import serverside
@@ -29,8 +28,7 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.agents.apiserver.admission.core.request import Asked
-    from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.protocol.call import Call, RequestInfo
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
@@ -42,7 +40,7 @@ class Rest:
         self.objects = objects
         self._cache = objects.cache
         self._pages = ListPages(objects.rng)
-        self._threads = objects.threads
+        self._workers = objects.workers
 
     async def get(self, call: Call) -> web.StreamResponse:
         """GET of one object."""
@@ -58,7 +56,7 @@ class Rest:
 
     async def ask(
         self, call: Call, operation: str, obj: Obj, old: Obj | None = None
-    ) -> Asked | None:
+    ) -> RequestInfo | None:
         """Ask webhooks and policies about a request to a subresource with a kind of its own.
 
         They may change ``obj``.
@@ -75,7 +73,7 @@ class Rest:
         """GET of a collection."""
         wanted = accepted(call.accept, kinds=LIST_KINDS)
         form = Form(call.resource, wanted, call.query, self.objects.now)
-        selection = Selection.of(call)
+        selection = call.selection()
         revision = watching.parse_revision(call.query)
         match = call.query.get("resourceVersionMatch") or ""
         if match and revision is None:
@@ -94,7 +92,7 @@ class Rest:
         await form.prepare(entries)
         body = await form.many(entries, metadata)
         media, request = form.content_type, call.request
-        return await self._threads.do(
+        return await self._workers.run_if_large(
             len(body), lambda: respond(body, media=media, request=request)
         )
 
@@ -102,10 +100,10 @@ class Rest:
         """A watch of a collection or of one object."""
         wanted = accepted(call.accept, kinds=OBJECT_KINDS | LIST_KINDS, stream=True)
         form = Form(call.resource, wanted, call.query, self.objects.now)
-        asked = watching.WatchRequest(call.query, self.objects.rng)
-        selection = Selection.of(call)
+        options = watching.WatchRequest(call.query, self.objects.rng)
+        selection = call.selection()
         return await watching.serve(
-            call.request, self._cache, call.resource.directory, asked, form, selection
+            call.request.connection, self._cache, call.resource.directory, options, form, selection
         )
 
     async def read_object(self, call: Call) -> tuple[Obj, list[str]]:
@@ -115,7 +113,7 @@ class Rest:
         if media not in bodies.ACCEPTED:
             raise errors.unsupported_media_type(media, bodies.ACCEPTED)
         mode = bodies.validation_mode(call.query)
-        data = await bodies.read(call.request)
+        data = await call.request.read()
 
         def decode() -> tuple[Obj, list[str]]:
             return bodies.check_object(
@@ -127,22 +125,24 @@ class Rest:
                 unknown=self._unknown(resource),
             )
 
-        return await self._threads.do(len(data), decode)
+        return await self._workers.run_if_large(len(data), decode)
 
     def _unknown(self, resource: ResourceType) -> Callable[[Obj], tuple[str, ...]]:
         def paths(obj: Obj) -> tuple[str, ...]:
-            unknown = self.objects.verdict(resource, obj).unknown
+            unknown = self.objects.group_admission.verdict(resource, obj).unknown
             return tuple(map(dotted, unknown or resource.strategy.unknown_fields(obj)))
 
         return paths
 
     def _advice(self, call: Call, obj: Obj, *, is_new: bool = False) -> tuple[str, ...]:
         """Warnings about a written object, of its kind and of the group's admission."""
-        if call.request.transport is None:
-            return ()  # a controller has asked, within this process, or the client has gone
-        strategy, found = call.resource.strategy, self.objects.verdict(call.resource, obj).warnings
-        # Pods and their like are changed by programs, whom no warning helps.
-        is_declared = strategy.has_generation and call.resource.schema != POD.schema
+        if not call.request.wants_warnings:
+            return ()
+        strategy, found = (
+            call.resource.strategy,
+            self.objects.group_admission.verdict(call.resource, obj).warnings,
+        )
+        is_declared = strategy.has_generation and strategy.advises_on_update
         if not is_new and (call.subresource or not is_declared):
             return found
         return (*strategy.advise(obj), *found)
@@ -153,7 +153,7 @@ class Rest:
             return await create_events(self.objects, call)
         form = self.form(call)
         obj, warnings = await self.read_object(call)
-        asked = call.asked("CreateOptions")
+        request_info = call.request_info("CreateOptions")
         out = await self.objects.create(
             call.resource,
             obj,
@@ -161,9 +161,9 @@ class Rest:
             dry_run=bodies.dry_run(call.query),
             manager=call.field_manager,
             size=call.body_bytes,
-            asked=asked,
+            request_info=request_info,
         )
-        warnings += [*asked.warnings, *self._advice(call, out, is_new=True)]
+        warnings += [*request_info.warnings, *self._advice(call, out, is_new=True)]
         return await self._answer(call, form, out, warnings, status=201)
 
     async def _answer(
@@ -171,9 +171,9 @@ class Rest:
     ) -> web.StreamResponse:
         """The answer to a write: the object as it is now."""
         media = form.content_type
-        entry = self.objects.written(call.resource, out)
+        entry = self.objects.writer.written(call.resource, out)
         stored = None if entry is None else form.stored(entry)
-        return await self._threads.do(
+        return await self._workers.run_if_large(
             call.body_bytes,
             lambda: respond(stored or form.one(out), status=status, media=media, warnings=warnings),
         )
@@ -184,15 +184,15 @@ class Rest:
         obj, warnings = await self.read_object(call)
         if name_of(obj) != call.name:
             raise errors.other_name(name_of(obj), call.name)
-        dry, asked = bodies.dry_run(call.query), call.asked("UpdateOptions")
+        dry, request_info = bodies.dry_run(call.query), call.request_info("UpdateOptions")
         await self._cache.fresh()
         if self.objects.peek(call.resource, call.namespace, call.name) is None:
             if call.resource.strategy.allow_create_on_update and not call.subresource:
                 made = await self.objects.create(
                     call.resource, obj, call.namespace, dry_run=dry, size=call.body_bytes,
-                    asked=asked,
+                    request_info=request_info,
                 )  # fmt: skip
-                warnings += asked.warnings
+                warnings += request_info.warnings
                 return await self._answer(call, form, made, warnings, status=201)
             raise errors.not_found(call.resource.plural, call.resource.group, call.name)
 
@@ -207,9 +207,9 @@ class Rest:
         out = await self.objects.modify(
             call.resource, call.namespace, call.name, change,
             subresource=call.subresource, dry_run=dry, retry=not pinned, call=call,
-            size=call.body_bytes, asked=asked,
+            size=call.body_bytes, request_info=request_info,
         )  # fmt: skip
-        warnings += [*asked.warnings, *self._advice(call, out)]
+        warnings += [*request_info.warnings, *self._advice(call, out)]
         return await self._answer(call, form, out, warnings)
 
     async def patch(self, call: Call) -> web.StreamResponse:
@@ -221,7 +221,7 @@ class Rest:
         if media == APPLY:
             return await self._apply(call, form)
         mode = bodies.validation_mode(call.query)
-        data = await bodies.read(call.request)
+        data = await call.request.read()
         warnings: list[str] = []
         resource = call.resource
 
@@ -243,13 +243,13 @@ class Rest:
             )
             return same | patched
 
-        asked = call.asked("PatchOptions")
+        request_info = call.request_info("PatchOptions")
         out = await self.objects.modify(
             resource, call.namespace, call.name, change,
             subresource=call.subresource, dry_run=bodies.dry_run(call.query), call=call,
-            size=len(data), pure=True, asked=asked,
+            size=len(data), pure=True, request_info=request_info,
         )  # fmt: skip
-        warnings += [*asked.warnings, *self._advice(call, out)]
+        warnings += [*request_info.warnings, *self._advice(call, out)]
         return await self._answer(call, form, out, warnings)
 
     async def _apply(self, call: Call, form: Form) -> web.StreamResponse:
@@ -258,7 +258,7 @@ class Rest:
         if not manager:
             missing = required("fieldManager", "is required for apply patch")
             raise errors.invalid("PatchOptions", "meta.k8s.io", "", [missing])
-        data = await bodies.read(call.request)
+        data = await call.request.read()
         mode = bodies.validation_mode(call.query)
 
         def decode() -> tuple[Obj, list[str]]:
@@ -272,29 +272,34 @@ class Rest:
             )
             return serverside.clean_manifest(manifest), warnings
 
-        manifest, warnings = await self._threads.do(len(data), decode)
+        manifest, warnings = await self._workers.run_if_large(len(data), decode)
         if name_of(manifest) not in ("", call.name):
             raise errors.other_name(name_of(manifest), call.name)
         manifest.setdefault("metadata", {})["name"] = call.name
         who = serverside.Manager(manager, "Apply", resource.group_version, call.subresource)
         force = call.query.get("force") in ("true", "1")
         now, (typed, types) = rfc3339(self.objects.now()), with_types(resource)
-        dry, asked = bodies.dry_run(call.query), call.asked("PatchOptions")
+        dry, request_info = bodies.dry_run(call.query), call.request_info("PatchOptions")
         await self._cache.fresh()
         if self.objects.peek(resource, call.namespace, call.name) is None and not call.subresource:
-            new = await self._threads.do(
+            new = await self._workers.run_if_large(
                 len(data),
                 lambda: serverside.apply(typed, None, manifest, who, now, types, force=force),
             )
             try:
                 made = await self.objects.create(
-                    resource, new, call.namespace, dry_run=dry, size=len(data), asked=asked
+                    resource,
+                    new,
+                    call.namespace,
+                    dry_run=dry,
+                    size=len(data),
+                    request_info=request_info,
                 )
             except errors.StatusError as error:
                 if error.reason != "AlreadyExists":  # else another client has just made it
                     raise
             else:
-                warnings += [*asked.warnings, *self._advice(call, made, is_new=True)]
+                warnings += [*request_info.warnings, *self._advice(call, made, is_new=True)]
                 return await self._answer(call, form, made, warnings, status=201)
 
         def change(old: Obj) -> Obj:
@@ -302,14 +307,14 @@ class Rest:
 
         out = await self.objects.modify(
             resource, call.namespace, call.name, change,
-            subresource=call.subresource, dry_run=dry, size=len(data), asked=asked,
+            subresource=call.subresource, dry_run=dry, size=len(data), request_info=request_info,
         )  # fmt: skip
-        warnings += [*asked.warnings, *self._advice(call, out)]
+        warnings += [*request_info.warnings, *self._advice(call, out)]
         return await self._answer(call, form, out, warnings)
 
     async def read_delete_options(self, call: Call) -> DeleteOptions:
         """DeleteOptions from the body and the query."""
-        data = await bodies.read(call.request)
+        data = await call.request.read()
         decoded: Any = None
         if data.strip():
             media = bodies.media_type(call.request)
@@ -330,16 +335,16 @@ class Rest:
         """DELETE of one object."""
         form = self.form(call)
         options = await self.read_delete_options(call)
-        asked = call.asked("DeleteOptions")
+        request_info = call.request_info("DeleteOptions")
         obj, removed = await self.objects.delete(
-            call.resource, call.namespace, call.name, options, asked
+            call.resource, call.namespace, call.name, options, request_info
         )
         if removed and not call.resource.strategy.return_deleted_object:
-            return respond(self._deleted_status(call.resource, obj), warnings=asked.warnings)
+            return respond(self._deleted_status(call.resource, obj), warnings=request_info.warnings)
         return respond(
             form.one(await seen(call.resource, obj)),
             media=form.content_type,
-            warnings=asked.warnings,
+            warnings=request_info.warnings,
         )
 
     @staticmethod
@@ -354,7 +359,7 @@ class Rest:
     async def delete_collection(self, call: Call) -> web.StreamResponse:
         """DELETE of a collection: each object that is selected."""
         options = await self.read_delete_options(call)
-        selection = Selection.of(call)
+        selection = call.selection()
         await self._cache.fresh()
         bucket = self.objects.bucket(call.resource)
         gone = await select(bucket.snapshot(), selection.matches)
@@ -367,7 +372,7 @@ class Rest:
             try:
                 await self.objects.delete(
                     call.resource, str(dig(obj, "metadata", "namespace") or ""), name_of(obj),
-                    options, call.asked("DeleteOptions"),
+                    options, call.request_info("DeleteOptions"),
                 )  # fmt: skip
             except errors.StatusError as error:
                 if error.code != 404:

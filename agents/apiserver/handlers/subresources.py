@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
     from podwire.agents.apiserver.handlers.rest import Rest
     from podwire.agents.apiserver.protocol.call import Call
+    from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
 
 SCALE = ResourceType("autoscaling", "v1", "Scale", "scale", schema="autoscaling.v1.Scale")
 TOKEN_REQUEST = ResourceType(
@@ -39,7 +40,7 @@ async def _read(call: Call, kind: ResourceType) -> Obj:
     media = bodies.media_type(call.request)
     if media not in bodies.ACCEPTED:
         raise errors.unsupported_media_type(media, bodies.ACCEPTED)
-    data = await bodies.read(call.request)
+    data = await call.request.read()
     obj = bodies.decode(data, media, kind.schema, kind.kind)
     if kind is EVICTION and obj.get("apiVersion") == "policy/v1beta1":
         obj["apiVersion"] = kind.group_version  # it has the same fields
@@ -91,7 +92,7 @@ async def scale(rest: Rest, call: Call) -> web.StreamResponse:
         media = bodies.media_type(request)
         if media not in PATCH_TYPES:
             raise errors.unsupported_media_type(media, PATCH_TYPES)
-        data = await bodies.read(request)
+        data = await request.read()
 
         def change(old: Obj) -> Obj:
             return apply_patch(media, data, scale_of(old), SCALE)
@@ -203,10 +204,12 @@ async def eviction(rest: Rest, call: Call) -> web.StreamResponse:
         raise errors.bad_request("name in URL does not match name in Eviction object")
     options = delete_options(wanted.get("deleteOptions"))
     dry = bodies.dry_run(call.query) or options.dry_run
-    asked = await rest.ask(call, "CREATE", wanted)
+    request_info = await rest.ask(call, "CREATE", wanted)
     # The deletion that follows is a request of its own.
-    asked = None if asked is None else asked._replace(subresource="")
-    await evict(rest.objects, call.namespace, call.name, options._replace(dry_run=dry), asked)
+    request_info = None if request_info is None else request_info._replace(subresource="")
+    await evict(
+        rest.objects, call.namespace, call.name, options._replace(dry_run=dry), request_info
+    )
     return respond(errors.status_object("Success", code=201), status=201)
 
 
@@ -244,3 +247,15 @@ async def finalize(rest: Rest, call: Call) -> web.StreamResponse:
         dry_run=bodies.dry_run(call.query),
     )  # fmt: skip
     return respond(out, warnings=warnings)
+
+
+async def pod_stream(nodes: NodeProxy, call: Call) -> web.StreamResponse:
+    """Serve ``log``, ``exec``, ``attach`` or ``portforward`` of a pod through its kubelet."""
+    pod = await nodes.stored("pods", call.namespace, call.name)
+    if call.subresource == "log":
+        return await nodes.logs(call, nodes.target(call, pod))
+    from podwire.agents.apiserver.proxy import portforward, streams
+
+    if call.subresource == "portforward":
+        return await portforward.serve(nodes, call, nodes.kubelet(pod, call.name))
+    return await streams.serve(nodes, call, pod)

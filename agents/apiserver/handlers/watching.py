@@ -13,7 +13,7 @@ from podwire.agents.apiserver.config import (
     WATCH_LIVENESS_S,
 )
 from podwire.agents.apiserver.protocol.streaming import stream
-from podwire.agents.apiserver.storage.worker_pool import in_parts
+from podwire.agents.apiserver.storage.selection import in_parts
 from podwire.emulator.base.ticks import next_tick
 from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, expired
@@ -26,8 +26,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.forms import Form
     from podwire.agents.apiserver.protocol.streaming import Write
-    from podwire.agents.apiserver.storage.cache import Cache, Entry, Event
-    from podwire.agents.apiserver.storage.lists import Selection
+    from podwire.agents.apiserver.storage.cache import Cache
+    from podwire.agents.apiserver.storage.entries import Entry, Event
+    from podwire.agents.apiserver.storage.selection import Selection
 
 INITIAL_END = "k8s.io/initial-events-end"
 

@@ -18,6 +18,7 @@ from podwire.emulator.kube.apimachinery.status import no_such_path
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.registry.crds import Definitions
     from podwire.emulator.kube.apimachinery.resources import Registry
 
@@ -35,9 +36,7 @@ def _hash(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:64].upper()
 
 
-def _compressed(
-    request: web.BaseRequest, data: bytes, media: str, headers: dict[str, str]
-) -> web.Response:
+def _compressed(request: Request, data: bytes, media: str, headers: dict[str, str]) -> web.Response:
     """Send ready gzip data as it is where the client takes it."""
     if "gzip" in request.headers.get("Accept-Encoding", ""):
         response = web.Response(body=data, headers=headers)
@@ -59,7 +58,7 @@ def _url(name: str, data: bytes) -> dict[str, str]:
 
 
 def v3(
-    request: web.BaseRequest,
+    request: Request,
     registry: Registry,
     custom: Definitions,
     theirs: Mapping[str, bytes],
@@ -101,9 +100,7 @@ def v3(
     return _compressed(request, data, JSON, headers)
 
 
-def v2(
-    request: web.BaseRequest, custom: Definitions, theirs: Mapping[str, bytes]
-) -> web.StreamResponse:
+def v2(request: Request, custom: Definitions, theirs: Mapping[str, bytes]) -> web.StreamResponse:
     """``/openapi/v2``: JSON, or gnostic's protobuf, which kubectl up to 1.28 asks for."""
     more = (*custom.documents(), *theirs.values())
     if "proto-openapi" in request.headers.get("Accept", ""):

@@ -6,52 +6,35 @@ import contextlib
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.apiserver.config import MAX_BODY_BYTES
-from podwire.agents.apiserver.definitions import protobuf_decoder, shapes
+from podwire.agents.apiserver.definitions import shapes
 from podwire.agents.apiserver.protocol.negotiate import JSON, PROTOBUF, YAML
+from podwire.agents.apiserver.protocol.protobuf import protobuf_decoder
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.gotext import quote
 from podwire.emulator.kube.apimachinery.status import (
     StatusError,
     bad_request,
-    too_large,
     unsupported_media_type,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from aiohttp import web
-
+    from podwire.agents.apiserver.protocol.request import Request
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 ACCEPTED: Final = (JSON, YAML, PROTOBUF)
 VALIDATIONS: Final = ("Ignore", "Warn", "Strict")
 
 
-def media_type(request: web.BaseRequest) -> str:
+def media_type(request: Request) -> str:
     """The body's media type without parameters; JSON where none is given."""
     given = request.headers.get("Content-Type", "")
     # aiohttp's clients send this type if the caller gives none, and so does kubectl scale.
     if given in ("", "application/octet-stream"):
         return JSON
     return given.partition(";")[0].strip().lower()
-
-
-async def read(request: web.BaseRequest) -> bytes:
-    """The whole body; StatusError 413 above the limit."""
-    length = request.content_length
-    if length is not None and length > MAX_BODY_BYTES:
-        raise too_large(MAX_BODY_BYTES)
-    chunks: list[bytes] = []
-    size = 0
-    async for chunk in request.content.iter_any():
-        size += len(chunk)
-        if size > MAX_BODY_BYTES:
-            raise too_large(MAX_BODY_BYTES)
-        chunks.append(chunk)
-    return b"".join(chunks)
 
 
 def decode(data: bytes, media: str, schema: str, kind: str) -> Any:

@@ -4,20 +4,30 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.agents.apiserver.admission.core.request import Asked
 from podwire.agents.apiserver.config import MAX_BODY_BYTES
+from podwire.agents.apiserver.storage.selection import Selection
 
 if TYPE_CHECKING:
-    from aiohttp import web
-
     from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.protocol.request import Request
+    from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+
+class RequestInfo(NamedTuple):
+    """The user and options of a write; admission appends the response's warnings to it."""
+
+    user: UserInfo
+    warnings: list[str]
+    options: Obj
+    dry_run: bool = False
+    subresource: str = ""
 
 
 class Call(NamedTuple):
     """``namespace`` is "" for cluster-wide requests, ``name`` "" for collections."""
 
-    request: web.BaseRequest
+    request: Request
     user: UserInfo
     resource: ResourceType
     namespace: str
@@ -31,7 +41,7 @@ class Call(NamedTuple):
 
     @property
     def body_bytes(self) -> int:
-        """The size of the body; the largest there can be if the client does not say it."""
+        """The size of the body; the maximum if the client does not declare it."""
         size = self.request.content_length
         return MAX_BODY_BYTES if size is None else size
 
@@ -45,17 +55,21 @@ class Call(NamedTuple):
         """``fieldManager``, "" where the client names none."""
         return str(self.query.get("fieldManager") or "")
 
-    def asked(self, options: str) -> Asked:
-        """Who asks for this, for admission; ``options`` is the kind of the request's options."""
+    def selection(self) -> Selection:
+        """Return the objects that the path and the selectors match; raises StatusError 400."""
+        return Selection.parse(self.resource, self.namespace, self.name, self.query)
+
+    def request_info(self, options: str) -> RequestInfo:
+        """Return the input of admission; ``options`` is the kind of the request's options."""
         dry_run = bool(self.query.get("dryRun"))
         given: dict[str, Any] = {"kind": options, "apiVersion": "meta.k8s.io/v1"}
         if dry_run:
             given["dryRun"] = ["All"]
         if self.field_manager:
             given["fieldManager"] = self.field_manager
-        return Asked(self.user, [], given, dry_run=dry_run, subresource=self.subresource)
+        return RequestInfo(self.user, [], given, dry_run=dry_run, subresource=self.subresource)
 
     @property
     def user_agent(self) -> str:
-        """The program asking: the User-Agent up to its version."""
+        """The client program: the User-Agent up to its version."""
         return self.request.headers.get("User-Agent", "").partition("/")[0] or "unknown"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.apiserver.protocol.negotiate import JSON
-from podwire.agents.apiserver.storage.worker_pool import in_parts
+from podwire.agents.apiserver.storage.selection import in_parts
 from podwire.emulator.kube.apimachinery.convert import from_storage
 from podwire.emulator.kube.apimachinery.objects import dump_json
 from podwire.emulator.kube.apimachinery.status import bad_request
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.apiserver.protocol.negotiate import Accepted
-    from podwire.agents.apiserver.storage.cache import Entry, Event
+    from podwire.agents.apiserver.storage.entries import Entry, Event
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 

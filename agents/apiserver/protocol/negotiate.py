@@ -17,6 +17,8 @@ from podwire.emulator.kube.apimachinery.status import not_acceptable
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.agents.apiserver.protocol.request import Request
+
 JSON: Final = "application/json"
 YAML: Final = "application/yaml"
 PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
@@ -82,7 +84,7 @@ def respond(
     *,
     status: int = 200,
     media: str = JSON,
-    request: web.BaseRequest | None = None,
+    request: Request | None = None,
     headers: Mapping[str, str] | None = None,
     warnings: Iterable[str] = (),
 ) -> web.Response:
@@ -112,7 +114,7 @@ def respond(
     return response
 
 
-async def indent(request: web.BaseRequest, response: web.StreamResponse) -> None:
+async def indent(request: Request, response: web.StreamResponse) -> None:
     """Write JSON for people: those who use curl, or ask for it with ``?pretty=true``."""
     asked = request.query.get("pretty")
     is_person = request.headers.get("User-Agent", "").startswith(_OF_PEOPLE)

@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import base64
 import datetime
+import functools
 import struct
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.apiserver.definitions import protobuf_tables
 from podwire.emulator.base.errors import WireError
 
 if TYPE_CHECKING:
@@ -216,3 +218,9 @@ class Decoder:
             case "authentication.v1.ExtraValue" | "authorization.v1.ExtraValue" | "meta.v1.Verbs":
                 return [_text(v) for _, v in _fields(data)]
         return self._message(data, code[1:], depth + 1)
+
+
+@functools.cache
+def protobuf_decoder() -> Decoder:
+    """Return the decoder for the built-in types."""
+    return Decoder(protobuf_tables())

@@ -1,65 +1,90 @@
-"""A request that has no connection of its own: one from within the process, or of a batch."""
+"""The request type of all handlers.
+
+A request arrives over HTTP, as part of a batch or heartbeat, or from a client in this process.
+Only the first kind has a connection, which streaming responses and protocol upgrades need.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote
 
 from multidict import CIMultiDict, MultiDict
+
+from podwire.agents.apiserver.config import MAX_BODY_BYTES
+from podwire.emulator.kube.apimachinery.status import bad_request, too_large
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from aiohttp import web
+    from multidict import MultiMapping
 
 
-def inner_request(
-    method: str,
-    path: str,
-    params: Mapping[str, str] | None,
-    data: bytes | None,
-    headers: Mapping[str, str],
-) -> web.BaseRequest:
-    """Good for all handlers whose answer is one piece."""
-    return cast("web.BaseRequest", _Request(method, path, params, data, headers))
+@dataclass(slots=True)
+class Request:
+    """An API request, independent of its transport."""
 
+    method: str
+    # Percent-decoded, without the query.
+    path: str
+    # As the client wrote it, including the query.
+    target: str
+    query: MultiMapping[str]
+    headers: MultiMapping[str]
+    # None for a chunked body.
+    content_length: int | None
+    # Controllers and kubelets discard warnings, so the server does not compute advice for them.
+    wants_warnings: bool = False
+    _body: bytes = b""
+    _http: web.BaseRequest | None = None
 
-class _Body:
-    """A request's content; an asynchronous generator would cost as much as a small request."""
+    @classmethod
+    def from_http(cls, http: web.BaseRequest) -> Request:
+        """Wrap a request that arrived on its own connection."""
+        return cls(
+            http.method, http.path, http.raw_path, http.query, http.headers, http.content_length,
+            wants_warnings=True, _http=http,
+        )  # fmt: skip
 
-    def __init__(self, data: bytes | None) -> None:
-        self._data = data
-
-    def iter_any(self) -> _Body:
-        return self
-
-    def __aiter__(self) -> _Body:
-        return self
-
-    async def __anext__(self) -> bytes:
-        data, self._data = self._data, None
-        if not data:
-            raise StopAsyncIteration
-        return data
-
-
-class _Request:
-    """What handlers use of ``web.BaseRequest``."""
-
-    transport = None
-
-    def __init__(
-        self,
+    @classmethod
+    def in_memory(
+        cls,
         method: str,
         path: str,
-        params: Mapping[str, str] | None,
-        data: bytes | None,
-        headers: Mapping[str, str],
-    ) -> None:
-        self.method = method
-        self.path = unquote(path)
-        self.path_qs = path
-        self.query = MultiDict(params or {})
-        self.headers = CIMultiDict(headers)
-        self.content = _Body(data)
-        self.content_length = len(data or b"")
+        params: Mapping[str, str] | None = None,
+        body: bytes = b"",
+        headers: Mapping[str, str] | None = None,
+    ) -> Request:
+        """Create a request without a connection; ``path`` is percent-encoded."""
+        query, fields = MultiDict(params or {}), CIMultiDict(headers or {})
+        return cls(method, unquote(path), path, query, fields, len(body), _body=body)
+
+    @property
+    def connection(self) -> web.BaseRequest:
+        """The underlying HTTP request; raises StatusError 400 if there is none."""
+        if self._http is None:
+            raise bad_request(f"{self.method} {self.path} requires an HTTP connection")
+        return self._http
+
+    @property
+    def peer_certificate(self) -> Any:
+        """The verified client certificate as ``ssl`` decodes it, or None."""
+        transport = None if self._http is None else self._http.transport
+        return None if transport is None else transport.get_extra_info("peercert")
+
+    async def read(self) -> bytes:
+        """Return the body; raises StatusError 413 if it exceeds MAX_BODY_BYTES."""
+        if (self.content_length or 0) > MAX_BODY_BYTES:
+            raise too_large(MAX_BODY_BYTES)
+        if self._http is None:
+            return self._body
+        chunks: list[bytes] = []
+        size = 0
+        async for chunk in self._http.content.iter_any():
+            size += len(chunk)
+            if size > MAX_BODY_BYTES:
+                raise too_large(MAX_BODY_BYTES)
+            chunks.append(chunk)
+        return b"".join(chunks)

@@ -76,7 +76,7 @@ def split_name(text: str) -> tuple[str, str, str]:
 
 async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResponse:
     """Forward a request and its response.  StatusError 400, 404 or 503."""
-    request = call.request
+    request = call.request.connection
     if not path and not request.path.endswith("/") and request.method in ("GET", "HEAD"):
         query = f"?{raw}" if (raw := request.rel_url.raw_query_string) else ""
         return web.Response(status=301, headers={"Location": f"{request.path}/{query}"})

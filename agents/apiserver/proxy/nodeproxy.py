@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.protocol.streaming import Write
-    from podwire.agents.apiserver.registry.objects import Objects
+    from podwire.agents.apiserver.storage.lister import Lister
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry
 
@@ -59,9 +59,9 @@ class NodeProxy:
     """Sends requests to kubelets, with the cluster's token."""
 
     def __init__(
-        self, objects: Objects, registry: Registry, token: str, ca: str, log: logging.Logger
+        self, lister: Lister, registry: Registry, token: str, ca: str, log: logging.Logger
     ) -> None:
-        self._objects = objects
+        self._lister = lister
         self._registry = registry
         self._token = token
         self._ca = ca
@@ -98,17 +98,6 @@ class NodeProxy:
             )
         return self._session
 
-    async def serve(self, call: Call) -> web.StreamResponse:
-        """Answer one of the streaming subresources of a pod."""
-        pod = await self._objects.current(call.resource, call.namespace, call.name)
-        if call.subresource == "log":
-            return await self._log_of(call, self.target(call, pod))
-        from podwire.agents.apiserver.proxy import portforward, streams
-
-        if call.subresource == "portforward":
-            return await portforward.serve(self, call, self.kubelet(pod, call.name))
-        return await streams.serve(self, call, pod)
-
     def target(self, call: Call, pod: Obj) -> Target:
         """Where a pod's container runs; StatusError 400 or 500."""
         container = call.query.get("container") or ""
@@ -138,11 +127,11 @@ class NodeProxy:
 
     async def stored(self, plural: str, namespace: str, name: str) -> Obj:
         """An object of the core group; StatusError 404."""
-        return await self._objects.current(self._registry.get("", "v1", plural), namespace, name)
+        return await self._lister.current(self._registry.get("", "v1", plural), namespace, name)
 
     def peek(self, plural: str, namespace: str, name: str) -> Obj | None:
         """The cached object, None if there is none."""
-        return self._objects.peek(self._registry.get("", "v1", plural), namespace, name)
+        return self._lister.peek(self._registry.get("", "v1", plural), namespace, name)
 
     def kubelet_of(self, node_name: str) -> str:
         """The base URL of a node's kubelet; StatusError 404 or 500."""
@@ -163,12 +152,12 @@ class NodeProxy:
     def near(self, address: str) -> str:
         """The base URL of a kubelet, if the address belongs to the emulated network; else ""."""
         for plural, path in _ADDRESSES:
-            bucket = self._objects.bucket(self._registry.get("", "v1", plural))
+            bucket = self._lister.bucket(self._registry.get("", "v1", plural))
             if any(address in _texts(dig(each.obj, *path)) for each in bucket.entries.values()):
                 break
         else:
             return ""
-        nodes = self._objects.bucket(self._registry.get("", "v1", "nodes")).entries.values()
+        nodes = self._lister.bucket(self._registry.get("", "v1", "nodes")).entries.values()
         ready = [
             str(each.obj["metadata"]["name"])
             for each in nodes
@@ -179,7 +168,9 @@ class NodeProxy:
         ]
         return self.kubelet_of(ready[0]) if ready else ""
 
-    async def _log_of(self, call: Call, target: Target) -> web.StreamResponse:
+    async def logs(self, call: Call, target: Target) -> web.StreamResponse:
+        """Stream a container's log from its kubelet."""
+        connection = call.request.connection
         parameters = {k: call.query[k] for k in _LOG_PARAMETERS if call.query.get(k)}
         url = target.url("containerLogs")
         try:
@@ -189,7 +180,7 @@ class NodeProxy:
 
         async def produce(write: Write) -> None:
             try:
-                while (chunk := await next_piece(upstream, call.request)) is not None:
+                while (chunk := await next_piece(upstream, connection)) is not None:
                     await write(chunk)
             except aiohttp.ClientError as error:
                 self._log.info(
@@ -202,7 +193,7 @@ class NodeProxy:
                 code = upstream.status
                 reason = {400: "BadRequest", 404: "NotFound"}.get(code, "InternalError")
                 raise StatusError(code, reason, text or f"kubelet returned status {code}")
-            return await stream(call.request, "text/plain", produce)
+            return await stream(connection, "text/plain", produce)
         finally:
             upstream.close()
 

@@ -48,7 +48,7 @@ MAX_WAITING_FRAMES: Final = 32
 
 async def serve(nodes: NodeProxy, call: Call, kubelet: str) -> web.StreamResponse:
     """Answer port-forward of a pod.  StatusError before the upgrade."""
-    request = call.request
+    request = call.request.connection
     upgrade = request.headers.get("Upgrade", "").lower()
     if "upgrade" not in request.headers.get("Connection", "").lower() or not upgrade:
         raise bad_request("Upgrade request required")
@@ -291,7 +291,7 @@ async def _channels(nodes: NodeProxy, call: Call, url: str) -> web.StreamRespons
         client = web.WebSocketResponse(
             protocols=(CHANNELS,), max_msg_size=MAX_MESSAGE_BYTES, autoping=False
         )
-        await client.prepare(call.request)
+        await client.prepare(call.request.connection)
         await relay(client, kubelet)
         return client
     finally:

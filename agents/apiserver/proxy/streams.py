@@ -48,7 +48,7 @@ STREAMS_TIMEOUT_S: Final = 30.0
 
 async def serve(nodes: NodeProxy, call: Call, pod: Obj) -> web.StreamResponse:
     """Answer exec or attach of a pod.  StatusError before the upgrade, a Status channel after."""
-    request = call.request
+    request = call.request.connection
     target = nodes.target(call, pod)
     connection = request.headers.get("Connection", "").lower()
     upgrade = request.headers.get("Upgrade", "").lower()
@@ -103,7 +103,7 @@ async def _websocket(nodes: NodeProxy, call: Call, target: Target) -> web.Stream
         client = web.WebSocketResponse(
             protocols=(protocol,), max_msg_size=MAX_MESSAGE_BYTES, autoping=False
         )
-        await client.prepare(call.request)
+        await client.prepare(call.request.connection)
         await relay(client, kubelet, has_status=protocol != OLDEST)
         return client
     finally:
@@ -246,7 +246,7 @@ class _SpdyConnection(asyncio.Protocol):
 
 
 async def _spdy(nodes: NodeProxy, call: Call, target: Target) -> web.StreamResponse:
-    request = call.request
+    request = call.request.connection
     offered = [
         p.strip()
         for line in request.headers.getall("X-Stream-Protocol-Version", [])

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.apiserver.storage.cache import Bucket, Cache, Event
+    from podwire.agents.apiserver.storage.cache import Bucket, Cache
+    from podwire.agents.apiserver.storage.entries import Event
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 

@@ -25,9 +25,8 @@ from podwire.emulator.kube.apimachinery.status import forbidden
 if TYPE_CHECKING:
     import random
 
-    from aiohttp import web
-
     from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Lookup, ResourceType, Strategy
@@ -46,7 +45,7 @@ class Gate:
         follow(cache, "rolebindings", policy.put_binding, policy.drop_binding)
         follow(cache, "pods", self._pods.put, self._pods.drop)
 
-    async def admit(self, request: web.BaseRequest, user: UserInfo) -> UserInfo:
+    async def admit(self, request: Request, user: UserInfo) -> UserInfo:
         """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
         asked = attributes_of(request.method, request.path, request.query)
         wanted = impersonation(request.headers.items())

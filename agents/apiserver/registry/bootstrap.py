@@ -60,7 +60,6 @@ async def run(
     ``trust`` is the ConfigMap for extension servers.  The ``others`` are only for a new cluster:
     controllers care for them.
     """
-    await objects.end_definitions()
     ipaddress.ip_address(advertise_ip)
     await _ensure(objects, [_Wanted(CUSTOM_RESOURCE_DEFINITION, "", dict(x)) for x in definitions])
     wanted = [_Wanted(NAMESPACE, "", {"metadata": {"name": name}}) for name in NAMESPACES]

@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.policy import disruptions
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
-    from podwire.agents.apiserver.admission.core.request import Asked
+    from podwire.agents.apiserver.protocol.call import RequestInfo
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions
 
@@ -23,7 +23,11 @@ PAUSE_S: Final = 0.5
 
 
 async def evict(
-    objects: Objects, namespace: str, name: str, options: DeleteOptions, asked: Asked | None = None
+    objects: Objects,
+    namespace: str,
+    name: str,
+    options: DeleteOptions,
+    request_info: RequestInfo | None = None,
 ) -> None:
     """Delete the pod gracefully; StatusError 429 if that would break its budget."""
     pod = await objects.current(POD, namespace, name)
@@ -32,7 +36,7 @@ async def evict(
             break
         # A pending pod may start to run meanwhile.
         try:
-            return await _delete(objects, pod, options, asked, unchanged=not _has_ended(pod))
+            return await _delete(objects, pod, options, request_info, unchanged=not _has_ended(pod))
         except errors.StatusError as error:
             if error.code != 409 or options.resource_version:
                 raise
@@ -41,10 +45,10 @@ async def evict(
     entries = tuple(objects.bucket(BUDGET).entries.items())
     budget = disruptions.budget_of(pod, (e.obj for key, e in entries if key.startswith(start)))
     if budget is None:
-        return await _delete(objects, pod, options, asked)
+        return await _delete(objects, pod, options, request_info)
     if disruptions.lets_go_unready(budget, pod):
         try:
-            return await _delete(objects, pod, options, asked, unchanged=True)
+            return await _delete(objects, pod, options, request_info, unchanged=True)
         except errors.StatusError as error:
             if error.code != 409 or options.resource_version:
                 raise
@@ -65,7 +69,7 @@ async def evict(
             if error.code != 409 or not left:
                 raise
         await asyncio.sleep(PAUSE_S)
-    return await _delete(objects, pod, options, asked)
+    return await _delete(objects, pod, options, request_info)
 
 
 def _has_ended(pod: Obj) -> bool:
@@ -77,7 +81,7 @@ async def _delete(
     objects: Objects,
     pod: Obj,
     options: DeleteOptions,
-    asked: Asked | None,
+    request_info: RequestInfo | None,
     *,
     unchanged: bool = False,
 ) -> None:
@@ -96,7 +100,7 @@ async def _delete(
         )
         version = marked["metadata"]["resourceVersion"] if version else ""
     options = options._replace(resource_version=version)
-    await objects.delete(POD, meta["namespace"], name_of(pod), options, asked)
+    await objects.delete(POD, meta["namespace"], name_of(pod), options, request_info)
 
 
 def _marked(pod: Obj, now: float) -> Obj:

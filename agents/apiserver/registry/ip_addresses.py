@@ -23,7 +23,8 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable
 
-    from podwire.agents.apiserver.storage.cache import Cache, Entry
+    from podwire.agents.apiserver.storage.cache import Cache
+    from podwire.agents.apiserver.storage.entries import Entry
     from podwire.agents.apiserver.storage.store import Store, Written
     from podwire.emulator.kube.apimachinery.objects import Obj
 
@@ -47,13 +48,13 @@ class IpAddresses:
         """Whether an address has an IPAddress, which users may create to reserve it."""
         return format_ip(address) in self._cache.bucket(_DIRECTORY).entries
 
-    async def create_service(self, key: bytes, value: bytes, service: Obj) -> Written:
-        """Write a new Service together with its IPAddress."""
+    async def create_service(self, key: bytes, value: bytes, service: Obj) -> Written | None:
+        """Write a new Service with its IPAddress; None if it has none, or if either exists."""
         if addresses := [self._item(address, service) for address in _addresses(service)]:
             written = await self._store.create_all([*addresses, (key, value)])
             if written.done:
                 return written
-        return await self._store.create(key, value)
+        return None
 
     async def follow(self, old: Obj, new: Obj | None) -> None:
         """After a Service was changed or deleted; a failure is left to ``repair``."""

@@ -1,4 +1,4 @@
-"""Selecting and paging lists."""
+"""Pagination of lists with ``limit`` and ``continue``."""
 
 from __future__ import annotations
 
@@ -6,74 +6,25 @@ import base64
 import binascii
 import json
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from podwire.agents.apiserver.config import MAX_LIST_SNAPSHOTS
-from podwire.agents.apiserver.storage.worker_pool import select
-from podwire.emulator.kube.apimachinery import fieldselector, labels
-from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery.status import bad_request, expired
 
 if TYPE_CHECKING:
     import random
 
-    from podwire.agents.apiserver.protocol.call import Call
-    from podwire.agents.apiserver.storage.cache import Bucket, Entry
+    from podwire.agents.apiserver.storage.cache import Bucket
+    from podwire.agents.apiserver.storage.entries import Entry
+    from podwire.agents.apiserver.storage.selection import Selection
     from podwire.emulator.kube.apimachinery.objects import Obj
-    from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 _BAD_TOKEN = "invalid continue token: continue key is not valid"
 _TOO_OLD = (
     "The provided continue parameter is too old to display a consistent list result. You can start "
     "a new list without the continue parameter."
 )
-
-
-class Selection(NamedTuple):
-    """The namespace and the selectors of a request."""
-
-    resource: ResourceType
-    prefix: str
-    labels: labels.Selector
-    fields: fieldselector.FieldSelector
-
-    @classmethod
-    def of(cls, call: Call) -> Selection:
-        """From the path and the query; StatusError 400 for a bad selector."""
-        prefix = f"{call.namespace}/" if call.namespace else ""
-        try:
-            by_label = labels.parse(call.query.get("labelSelector") or "")
-        except labels.SelectorError as error:
-            raise bad_request(str(error)) from None
-        known = fieldselector.selectable_fields(call.resource, {})
-        try:
-            by_field = fieldselector.parse(call.query.get("fieldSelector") or "", known)
-        except labels.SelectorError as error:
-            raise bad_request(str(error)) from None
-        if call.name:
-            term = fieldselector.FieldTerm("metadata.name", True, call.name)
-            by_field = fieldselector.FieldSelector((*by_field.terms, term))
-        return cls(call.resource, prefix, by_label, by_field)
-
-    def matches(self, entry: Entry) -> bool:
-        """Whether the request selects this object."""
-        if self.prefix and not entry.key.startswith(self.prefix):
-            return False
-        if self.labels.requirements and not self.labels.matches(
-            dig(entry.obj, "metadata", "labels")
-        ):
-            return False
-        return not self.fields.terms or self.fields.matches(entry.fields(self.resource))
-
-    @property
-    def place(self) -> str:
-        """The collection: where its objects are kept, and the namespace."""
-        return f"{self.resource.directory} {self.prefix}"
-
-    @property
-    def selects(self) -> bool:
-        """Whether a label or field selector narrows the list."""
-        return bool(self.labels.requirements or self.fields.terms)
 
 
 class ListPages:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from podwire.agents.apiserver.storage.cache import Entry, Event
-    from podwire.agents.apiserver.storage.lists import Selection
+    from podwire.agents.apiserver.storage.entries import Entry, Event
+    from podwire.agents.apiserver.storage.selection import Selection
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
     # Gets each event, and None when history is lost or at the end.

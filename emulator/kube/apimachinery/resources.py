@@ -139,6 +139,8 @@ class Strategy(NamedTuple):
     validate: Callable[[Obj], list[FieldError]] = _no_errors
     # Warnings about a valid object, for its author.
     advise: Callable[[Obj], list[str]] = _no_advice
+    # False for kinds that programs update, where repeating the warnings helps no user.
+    advises_on_update: bool = True
     # What only a new object has to fulfil.
     validate_create: Callable[[Obj], list[FieldError]] = _no_errors
     # (new, old)
@@ -155,7 +157,7 @@ class Strategy(NamedTuple):
     is_programmable: bool = False
     # Whether it has a part of free form, in which nulls are values as well.
     keeps_nulls: bool = False
-    # The types of such a kind (schemashapes.py).
+    # The types of such a kind (schema/shapes.py).
     types: Callable[[], Shapes] | None = None
     # The fields of an object that its schema does not have, as keys and indexes.
     unknown_fields: Callable[[Obj], tuple[tuple[str | int, ...], ...]] = _no_paths
@@ -183,6 +185,9 @@ class Strategy(NamedTuple):
     outlives_namespace: bool = False
     # How long an object is kept after its last change; 0 is for ever.
     ttl_s: int = 0
+    # Whether the watch cache reuses written objects instead of decoding them again.  This trades
+    # memory for CPU time, which pays off for the most frequently written kinds.
+    caches_writes: bool = False
     # Whether the objects are what nodes measure at the time of the request.
     is_measured: bool = False
     # The answer to a kind that is not stored: the status of what was asked.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.apiserver.storage.cache import Entry, decode
+from podwire.agents.apiserver.storage.entries import Entry, decode
 from podwire.agents.calico.felix.core.reading import read_state
 from podwire.agents.calico.resources import gojson
 from podwire.agents.calico.resources.admission import admit

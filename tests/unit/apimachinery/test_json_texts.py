@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.apiserver.definitions import shapes
 from podwire.agents.apiserver.protocol.patching import MERGE, apply_patch
-from podwire.agents.apiserver.storage.cache import Entry
+from podwire.agents.apiserver.storage.entries import Entry
 from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.kinds.core.configmap import KIND as CONFIG_MAP
 from podwire.emulator.kube.apimachinery.objects import dump_json, parse_json

@@ -19,7 +19,7 @@ from podwire.agents.apiserver.aggregation.core.groups import (
 from podwire.agents.apiserver.aggregation.core.identity import passed_on, trust, user_headers
 from podwire.agents.apiserver.aggregation.registration import needs_registration
 from podwire.agents.apiserver.config import UserInfo
-from podwire.agents.apiserver.storage.cache import Entry
+from podwire.agents.apiserver.storage.entries import Entry
 from tests.support.extension_server import BASE, GROUP, OPENAPI, RESOURCES, VERSION
 
 Obj = dict[str, Any]

@@ -7,8 +7,9 @@ import json
 import pytest
 
 from podwire.agents.apiserver.handlers.watching import Watcher
-from podwire.agents.apiserver.storage.cache import Bucket, Entry, Event
-from podwire.agents.apiserver.storage.lists import Selection
+from podwire.agents.apiserver.storage.cache import Bucket
+from podwire.agents.apiserver.storage.entries import Entry, Event
+from podwire.agents.apiserver.storage.selection import Selection
 from podwire.emulator.kube.apimachinery import fieldselector, labels
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as PODS
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds

@@ -12,6 +12,7 @@ from aiohttp.test_utils import make_mocked_request
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.openapi import documents as openapi
 from podwire.agents.apiserver.openapi import swagger
+from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.registry.crds import Definitions, resources_of
 from podwire.emulator.kube.apimachinery.convert import from_storage
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
@@ -93,7 +94,9 @@ def test_kubectl_of_old_lets_any_field_pass() -> None:
             )
         ]
     )
-    request = make_mocked_request("GET", "/openapi/v2", headers={"Accept": openapi.V2_PROTOBUF})
+    request = Request.from_http(
+        make_mocked_request("GET", "/openapi/v2", headers={"Accept": openapi.V2_PROTOBUF})
+    )
     answer = openapi.v2(request, custom, {})
     assert isinstance(answer, web.Response)
     assert isinstance(answer.body, bytes)

@@ -8,6 +8,7 @@ import pytest
 from aiohttp.test_utils import make_mocked_request
 
 from podwire.agents.apiserver.handlers import health
+from podwire.agents.apiserver.protocol.request import Request
 
 
 class Etcd:
@@ -49,5 +50,7 @@ async def test_checks_say_what_they_found(
     path: str, error: Exception | None, status: int, text: str
 ) -> None:
     parts = path.partition("?")[0].strip("/").split("/")
-    found = await health.answer(make_mocked_request("GET", path), parts, Etcd(error))  # type: ignore[arg-type]
+    found = await health.answer(
+        Request.from_http(make_mocked_request("GET", path)), parts, Etcd(error)
+    )  # type: ignore[arg-type]
     assert (found.status, found.text) == (status, text)

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from podwire.agents.apiserver.definitions import protobuf_decoder
-from podwire.agents.apiserver.protocol.protobuf import MAGIC
+from podwire.agents.apiserver.protocol.protobuf import MAGIC, protobuf_decoder
 
 
 def field(number: int, value: bytes) -> bytes:

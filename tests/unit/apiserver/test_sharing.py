@@ -12,15 +12,9 @@ import pytest
 
 from podwire.agents.apiserver.protocol.forms import Form
 from podwire.agents.apiserver.protocol.negotiate import JSON, Accepted
-from podwire.agents.apiserver.storage.cache import Entry
-from podwire.agents.apiserver.storage.worker_pool import (
-    PART_BYTES,
-    PART_OBJECTS,
-    SMALL_BYTES,
-    Threads,
-    in_parts,
-    select,
-)
+from podwire.agents.apiserver.storage.entries import Entry
+from podwire.agents.apiserver.storage.selection import PART_BYTES, PART_OBJECTS, in_parts, select
+from podwire.agents.apiserver.storage.worker_pool import SMALL_BYTES, WorkerPool
 from podwire.emulator.base.stretches import Measured, StepClock
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 
@@ -94,14 +88,17 @@ async def test_parts_of_large_objects_have_fewer() -> None:
 
 
 async def test_a_large_object_is_handled_in_a_thread_and_a_small_one_is_not() -> None:
-    threads = Threads()
+    workers = WorkerPool()
     try:
-        assert await threads.do(SMALL_BYTES, threading.get_ident) == threading.get_ident()
-        assert await threads.do(SMALL_BYTES + 1, threading.get_ident) != threading.get_ident()
+        assert await workers.run_if_large(SMALL_BYTES, threading.get_ident) == threading.get_ident()
+        assert (
+            await workers.run_if_large(SMALL_BYTES + 1, threading.get_ident)
+            != threading.get_ident()
+        )
         with pytest.raises(ZeroDivisionError):
-            await threads.do(SMALL_BYTES + 1, lambda: 1 // 0)
+            await workers.run_if_large(SMALL_BYTES + 1, lambda: 1 // 0)
     finally:
-        threads.close()
+        workers.close()
 
 
 async def test_the_longest_stretch_of_a_coroutine_is_measured() -> None:

@@ -13,7 +13,8 @@ from podwire.agents.apiserver.config import (
     WATCH_RING_OLDER,
     WATCH_RING_S,
 )
-from podwire.agents.apiserver.storage.cache import Bucket, Entry
+from podwire.agents.apiserver.storage.cache import Bucket
+from podwire.agents.apiserver.storage.entries import Entry
 from podwire.emulator.kube.apimachinery.status import StatusError
 
 

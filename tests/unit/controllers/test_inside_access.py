@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.apiserver.inside import InsideAccess
-from podwire.agents.apiserver.storage.cache import decode
+from podwire.agents.apiserver.storage.entries import decode
 from podwire.agents.controllers import ControllersConfig, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
 from podwire.emulator.base.clock import real_clock
@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
+    from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -116,7 +117,7 @@ async def requests_of_a_rollout(folder: Path, pods: int) -> int:
         handler = inside._served.handler
         handle = handler.handle
 
-        async def count(request: web.BaseRequest) -> web.StreamResponse:
+        async def count(request: Request) -> web.StreamResponse:
             nonlocal number
             number += 1
             return await handle(request)

@@ -11,21 +11,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.admission.core.typed import Types
-    from podwire.agents.apiserver.config import UserInfo
+    from podwire.agents.apiserver.protocol.call import RequestInfo
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 GROUP: Final = "admissionregistration.k8s.io"
-
-
-class Asked(NamedTuple):
-    """Who asks for a change, and how; ``warnings`` collects what the answer tells him."""
-
-    user: UserInfo
-    warnings: list[str]
-    options: Obj
-    dry_run: bool = False
-    subresource: str = ""
 
 
 class AdmissionRequest(NamedTuple):
@@ -42,7 +32,7 @@ class AdmissionRequest(NamedTuple):
     name: str
     obj: Obj | None
     old: Obj | None
-    asked: Asked
+    request_info: RequestInfo
 
     @property
     def shown(self) -> Obj:
@@ -151,7 +141,7 @@ def gvk(resource: ResourceType, version: str, obj: Obj | None) -> Obj:
 
 def attributes(request: AdmissionRequest, version: str, uid: str) -> Obj:
     """``request`` of an AdmissionReview, and in expressions, without the objects."""
-    resource, user = request.resource, request.asked.user
+    resource, user = request.resource, request.request_info.user
     found: Obj = {
         "uid": uid,
         "kind": gvk(resource, version, request.shown),
@@ -169,8 +159,8 @@ def attributes(request: AdmissionRequest, version: str, uid: str) -> Obj:
             "groups": list(user.groups),
             "extra": {key: list(values) for key, values in user.extra},
         },
-        "dryRun": request.asked.dry_run,
-        "options": request.asked.options,
+        "dryRun": request.request_info.dry_run,
+        "options": request.request_info.options,
     }  # fmt: skip
     if request.subresource:
         found["subResource"] = found["requestSubResource"] = request.subresource

@@ -38,12 +38,12 @@ def review(request: AdmissionRequest, hook: Obj, version: str, uid: str) -> Obj:
     if not known:
         text = "webhook does not accept known AdmissionReview versions (v1, v1beta1)"
         raise InvalidAnswerError(f"could not create admission objects: {text}")
-    asked = attributes(request, version, uid)
-    asked["object"], asked["oldObject"] = request.obj, request.old
+    request_info = attributes(request, version, uid)
+    request_info["object"], request_info["oldObject"] = request.obj, request.old
     return {
         "kind": "AdmissionReview",
         "apiVersion": f"admission.k8s.io/{known[0]}",
-        "request": asked,
+        "request": request_info,
     }
 
 

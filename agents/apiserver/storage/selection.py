@@ -1,0 +1,90 @@
+"""Label and field selection, in chunks so that a long list does not block the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery import fieldselector, labels
+from podwire.emulator.kube.apimachinery.objects import dig
+from podwire.emulator.kube.apimachinery.status import bad_request
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+
+    from podwire.agents.apiserver.storage.entries import Entry
+    from podwire.emulator.kube.apimachinery.resources import ResourceType
+
+# Objects and stored bytes per chunk: 5 to 20 ms of selecting, converting and encoding.
+PART_OBJECTS: Final = 50
+PART_BYTES: Final = 256 * 1024
+
+
+class Selection(NamedTuple):
+    """The namespace and the selectors of a request."""
+
+    resource: ResourceType
+    prefix: str
+    labels: labels.Selector
+    fields: fieldselector.FieldSelector
+
+    @classmethod
+    def parse(
+        cls, resource: ResourceType, namespace: str, name: str, query: Mapping[str, str]
+    ) -> Selection:
+        """Parse the selectors in ``query``; raises StatusError 400 for an invalid one."""
+        prefix = f"{namespace}/" if namespace else ""
+        try:
+            by_label = labels.parse(query.get("labelSelector") or "")
+        except labels.SelectorError as error:
+            raise bad_request(str(error)) from None
+        known = fieldselector.selectable_fields(resource, {})
+        try:
+            by_field = fieldselector.parse(query.get("fieldSelector") or "", known)
+        except labels.SelectorError as error:
+            raise bad_request(str(error)) from None
+        if name:
+            term = fieldselector.FieldTerm("metadata.name", True, name)
+            by_field = fieldselector.FieldSelector((*by_field.terms, term))
+        return cls(resource, prefix, by_label, by_field)
+
+    def matches(self, entry: Entry) -> bool:
+        """Whether the request selects this object."""
+        if self.prefix and not entry.key.startswith(self.prefix):
+            return False
+        if self.labels.requirements and not self.labels.matches(
+            dig(entry.obj, "metadata", "labels")
+        ):
+            return False
+        return not self.fields.terms or self.fields.matches(entry.fields(self.resource))
+
+    @property
+    def place(self) -> str:
+        """The collection: where its objects are kept, and the namespace."""
+        return f"{self.resource.directory} {self.prefix}"
+
+    @property
+    def selects(self) -> bool:
+        """Whether a label or field selector narrows the list."""
+        return bool(self.labels.requirements or self.fields.terms)
+
+
+async def in_parts(entries: Sequence[Entry]) -> AsyncIterator[Sequence[Entry]]:
+    """Yield a list in chunks, and let other tasks run between them."""
+    begin = size = 0
+    for end, entry in enumerate(entries, 1):
+        size += len(entry.value)
+        if size >= PART_BYTES or end - begin >= PART_OBJECTS:
+            yield entries[begin:end]
+            begin, size = end, 0
+            await asyncio.sleep(0)
+    if begin < len(entries):
+        yield entries[begin:]
+
+
+async def select(entries: Sequence[Entry], matches: Callable[[Entry], bool]) -> list[Entry]:
+    """Return the entries that match."""
+    found: list[Entry] = []
+    async for part in in_parts(entries):
+        found += filter(matches, part)
+    return found
