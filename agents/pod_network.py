@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.base.clock import Clock
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.aio.stack import StackNetwork

@@ -10,8 +10,9 @@ _MOVES: Final = (
     (
         "emulator.runtime",
         "emulator.base",
-        "clock rng ticks notes notices single_error stretches usage interrupts open_files role",
+        "clock rng ticks notes notices single_error stretches usage interrupts open_files",
     ),
+    ("emulator.runtime", "emulator.host", "role"),
     ("emulator.runtime.core", "emulator.base", "control_frames"),
     (
         "emulator.runtime",
@@ -99,8 +100,11 @@ _MOVES: Final = (
     ("agents.kubelet", "agents.kubelet.api", "server exec_stream http_proxy port_forward tunnel"),
 )
 
-# The same for modules that were then grouped into subpackages; the old package is today's name.
+# The same for modules that moved after their package; the old package has its current name.
 _GROUPED: Final = (
+    ("agents.bird.core.filters", "agents.bird.core.routes", "cache>filter_cache"),
+    ("emulator.base", "emulator.host", "role"),
+    ("emulator.host.oci", "emulator.userland.workloads", "images>stored_images"),
     ("emulator.net.stack.netfilter", "emulator.net.wire", "rewrite"),
     ("emulator.net.stack.sock", "emulator.net.wire", "segment>tcp_segment"),
     (

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
         require_subnets,
     )
     from podwire.emulator.base.errors import UsageError
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode, start_nodes
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.sim.fabric import LinkQuality
@@ -87,7 +87,7 @@ _SOURCES = {
         "Network NodeNetwork Ports Verb require_subnets"
     ),
     "emulator.base.errors": "UsageError",
-    "emulator.base.role": "RoleEnv",
+    "emulator.host.role": "RoleEnv",
     "emulator.cluster.spec.fields": "Fields",
     "emulator.cluster.virtual.simulated": "SimulatedNode start_nodes",
     "emulator.net.addr": "Prefix format_ip parse_ip",

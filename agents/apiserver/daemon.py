@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.inside import InsideAccess
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.storage.store import Store
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Idle client connections are closed after this long; kubectl and agents reconnect by themselves.

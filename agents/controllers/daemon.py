@@ -18,7 +18,7 @@ from podwire.emulator.kube.client.resource import APISERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.config import ControllersConfig
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
 

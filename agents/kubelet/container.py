@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.logs import ContainerLog
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.shell.commands.table import Commands

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.record import PodRecord
     from podwire.agents.kubelet.core.sandbox import PodNetwork
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork

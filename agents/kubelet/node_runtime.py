@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.content import PodContent
     from podwire.agents.kubelet.core.sandbox import PodNetwork
     from podwire.agents.kubelet.core.spec import PodSpec
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.stack import StackNetwork

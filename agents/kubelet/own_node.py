@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.sandbox import PodNetwork
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.rest import RestClient
 

@@ -39,11 +39,15 @@ from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerE
 from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.host.linux.usage import need_more_than, used_by
 from podwire.emulator.host.linux.user_namespace import remove_all
-from podwire.emulator.host.oci.images import KindRegistry, RealImage, RegistryWithStore
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.images.table import image_modules
 from podwire.emulator.userland.shell.kept_files import KeptFiles
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV
+from podwire.emulator.userland.workloads.stored_images import (
+    KindRegistry,
+    RealImage,
+    RegistryWithStore,
+)
 
 if TYPE_CHECKING:
     import logging

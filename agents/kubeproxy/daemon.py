@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.pause import Rest
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.agents.kubeproxy.proxier import NodeNamespace, Proxier
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork

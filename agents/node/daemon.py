@@ -61,8 +61,8 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.joined_programs import JoinedPrograms
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.userland.shell.context import ShellContext

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.gateway.stack import Outside
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.underlay import Underlay

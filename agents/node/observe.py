@@ -16,7 +16,6 @@ from podwire.emulator.net.wire import pcapng
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.host.control.node_messages import (
         CaptureChunk,
         Namespace,
@@ -24,6 +23,7 @@ if TYPE_CHECKING:
         ProbeOutcome,
         Step,
     )
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call, Handler
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.sock.ping import PingSocket

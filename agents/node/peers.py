@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
     from podwire.agents.node.underlay_map import UnderlayEntry
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.link import Address, LinkTransport
 
 

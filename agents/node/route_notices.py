@@ -10,7 +10,7 @@ from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.show.route import render_ip_route
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.ip.fib import Fib
 

@@ -42,7 +42,7 @@ from podwire.emulator.kube.client.rest import RestClient
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
     Object = dict[str, Any]

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.scheduler.core.cluster import PodInfo
     from podwire.agents.scheduler.core.preemption import Preemption
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.rest import RestClient
 

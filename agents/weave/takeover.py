@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.agents.weave.addresses import Addresses
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
 

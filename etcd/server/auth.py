@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from google.protobuf.message import Message
 
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.core.engine import Engine
     from podwire.etcd.core.http2.hpack import Header
     from podwire.etcd.server.config import EtcdConfig

@@ -14,7 +14,7 @@ from podwire.etcd.server.member import Member, load_self_signed_certificate, ser
 from podwire.etcd.server.services import Services
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.server.config import EtcdConfig
 
 # Time for a client's first bytes; in gRPC and HTTP the client sends first.

@@ -28,7 +28,7 @@ from podwire.etcd.server.space import clear_space_alarm_at_start, keep_clearing_
 from podwire.etcd.server.storage import NoSpaceError, Storage
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.core.lease import Lease
     from podwire.etcd.server.config import EtcdConfig
     from podwire.etcd.server.v2 import V2Keys

@@ -31,7 +31,7 @@ async def test_users_roles_and_auth_itself_survive_kill_9(tmp_path: Path) -> Non
 LIMITED = """
 import asyncio, random, resource, sys
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.server import EtcdConfig, run_etcd
 
 limit = int(sys.argv[2])

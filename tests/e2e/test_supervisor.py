@@ -25,11 +25,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.role_state import RoleState
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
+    from podwire.emulator.host.role import RoleEnv
 
 
 async def idle(env: RoleEnv) -> None:

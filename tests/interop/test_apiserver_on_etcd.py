@@ -15,7 +15,7 @@ import pytest
 
 from podwire.agents.apiserver.storage.etcd_store import EtcdStore
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.rest import EVENT_BATCH
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig

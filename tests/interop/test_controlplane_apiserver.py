@@ -13,7 +13,7 @@ import pytest
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
 from podwire.emulator.base.clock import Clock, real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import KubeConfig, RestClient
 from podwire.emulator.kube.client.resource import (
     CONFIGMAPS,

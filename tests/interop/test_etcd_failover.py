@@ -16,7 +16,7 @@ import pytest
 
 from podwire.agents.flannel.daemon import FlannelConfig, run_flannel
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.client import Code, EtcdClient, EtcdError, Put, channel, version
 from tests.support.etcd_servers import (
     NO_REAL_ETCD,

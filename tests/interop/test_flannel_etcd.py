@@ -15,7 +15,7 @@ import pytest
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.etcd.client import EtcdClient

@@ -14,7 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.userland.dns.core.codec import Codec
 from podwire.emulator.userland.dns.core.corefile import CorefileError
 from podwire.emulator.userland.dns.core.message import NoReplyError, encode_query, parse_reply

@@ -38,7 +38,7 @@ from podwire.agents.calico.resources.net import Cidr, Ip
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Create, Datastore, EtcdDatastore, Query
 from podwire.emulator.base.clock import loop_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.world import EPOCH_S, World, simulate
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.server import EtcdConfig, run_etcd

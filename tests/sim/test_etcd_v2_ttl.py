@@ -8,7 +8,7 @@ import random
 import pytest
 
 from podwire.emulator.base.clock import loop_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.etcd.core.v2.errors import V2Error
 from podwire.etcd.core.v2.request import Change

@@ -27,7 +27,7 @@ from podwire.agents.apiserver.config import ApiServerConfig, UserInfo
 from podwire.agents.apiserver.daemon import serve
 from podwire.agents.apiserver.storage.store import Change, Stored, Written
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

@@ -18,7 +18,7 @@ from podwire.agents.gossip.daemon import Directory, GossipDaemon
 from podwire.agents.gossip.host import HostSockets
 from podwire.agents.gossip.parts.serf import SerfTools
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from podwire.agents.cni.runtime import SandboxNetwork
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.daemon import Kubelet
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.aio.stack import StackNetwork

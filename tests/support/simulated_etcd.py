@@ -6,7 +6,7 @@ import asyncio
 import random
 
 from podwire.emulator.base.clock import loop_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.etcd.server import EtcdConfig, run_etcd
 
 

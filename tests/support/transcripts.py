@@ -36,7 +36,7 @@ from podwire.agents.kubelet.core.sandbox import Sandbox
 from podwire.agents.kubelet.core.spec import ContainerSpec
 from podwire.emulator.base.clock import loop_clock
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.sim.loop import SimLoop

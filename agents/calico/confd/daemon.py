@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.confd.core.state import BgpNode, State
     from podwire.agents.calico.ipam.core.model import Affinity
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.rest import RestClient
 
 CONFIG_DIR: Final = "etc/calico/confd/config"

@@ -32,7 +32,7 @@ from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.store.datastore import Datastore
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
 

@@ -18,7 +18,7 @@ from podwire.etcd.client import EtcdClient
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
 # Concurrent requests; they are needed for the first lists.

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
 
 _LOOPBACK: Final = 127
 # How long a connection from an unknown neighbour is kept until the configuration contains it: a few

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.agents.controllers.shared.kinds import Kinds
     from podwire.agents.controllers.shared.record import ControllerRecord
     from podwire.emulator.base.clock import Clock
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.controller import Reconcile
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.informer import Handler, Informer, SharedInformers

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
 
 # What members on the host reach.

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
 
 
 class Outside:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.cpython.order import Order
     from podwire.emulator.base.cpython.order_file import OrderFile
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 

@@ -19,9 +19,9 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
 
 

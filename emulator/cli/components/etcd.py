@@ -13,7 +13,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.etcd.server.flags import Options
 
 _LEVELS: Final = {

@@ -26,8 +26,8 @@ from podwire.emulator.net.addr import format_ip, parse_ip
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.host.role import RoleEnv
 
 POLL_S: Final = 0.1
 _BROADCAST: Final = ipaddress.IPv4Address(0xFFFFFFFF)

@@ -30,9 +30,9 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.process import Role
+    from podwire.emulator.host.role import RoleEnv
 
 DEFAULT_ETCD: Final = "http://127.0.0.1:2379"
 

@@ -22,9 +22,9 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     import socket
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.role import RoleEnv
 
 # New objects after which the collector looks at them.  Requests leave few cycles, and with Python's
 # 700 the search would be a tenth of their time.

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.pod_network import ControlPlaneNetwork
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
 

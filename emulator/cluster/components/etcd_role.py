@@ -13,8 +13,8 @@ from podwire.etcd.server.daemon import EtcdServer
 from podwire.etcd.server.space import has_space_alarm, is_over_quota
 
 if TYPE_CHECKING:
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.etcd.server.member import Member
 

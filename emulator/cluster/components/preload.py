@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from typing import Any
 
     from podwire.agents.pod_network import Network
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]

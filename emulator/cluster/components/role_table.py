@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from typing import Any
 
-    from podwire.emulator.base.role import RoleEnv
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
+    from podwire.emulator.host.role import RoleEnv
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 

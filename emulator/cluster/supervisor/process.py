@@ -17,9 +17,9 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.notices import Notices, format_time
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.base.rng import real_rng
-from podwire.emulator.base.role import RoleEnv
 from podwire.emulator.base.tls.buffers import use_small_tls_buffers
 from podwire.emulator.cluster.state.log_file import LogFile
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.guard import Guard
 
 if TYPE_CHECKING:

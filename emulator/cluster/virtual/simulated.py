@@ -53,7 +53,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.pod_network import Network, NodeNetwork
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.sim.host import SimHost
     from podwire.emulator.net.sim.world import World
 

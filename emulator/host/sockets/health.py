@@ -18,7 +18,7 @@ from podwire.healthcheck import FIRST_ANSWER, LATER_ANSWER, VARIABLE
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
 
-    from podwire.emulator.base.role import RoleEnv
+    from podwire.emulator.host.role import RoleEnv
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 

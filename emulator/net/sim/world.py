@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from podwire.emulator.base.clock import Clock, loop_clock
 from podwire.emulator.base.rng import seeded_rng
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.fabric import Fabric
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.sockets import SimGuard

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.bird.core.config import DirectConfig, NextHopRule
-from podwire.agents.bird.core.filters.cache import MAX_CONTEXTS, FilterCache
 from podwire.agents.bird.core.filters.language import (
     ACCEPT_ALL,
     Accept,
@@ -22,6 +21,7 @@ from podwire.agents.bird.core.messages.attributes import Attrs
 from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.export import ExportContext
+from podwire.agents.bird.core.routes.filter_cache import MAX_CONTEXTS, FilterCache
 from podwire.agents.bird.core.routes.nexthop import HostEntry, Resolver
 from podwire.agents.bird.core.routes.rib import NextHop, Path, Table
 from podwire.agents.bird.core.speaker import Speaker

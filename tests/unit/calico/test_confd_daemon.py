@@ -20,7 +20,7 @@ from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.store.datastore import Create
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import RestClient
 from podwire.emulator.kube.client.resource import SECRETS
 from tests.support.calico_memory import MemoryDatastore

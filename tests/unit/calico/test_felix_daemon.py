@@ -20,7 +20,7 @@ from podwire.agents.calico.resources.net import Cidr
 from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from tests.support.calico_far_pods import POLICIES, pod, sets_of
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.calico_policy_world import NODE, World

@@ -19,7 +19,7 @@ from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource, to_stored
 from podwire.agents.calico.resources.net import Cidr
 from podwire.emulator.base.clock import loop_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.loop import SimLoop
 from tests.support.calico_far_pods import sets_of
 from tests.support.calico_memory import MemoryDatastore

@@ -27,12 +27,12 @@ from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory, image_folder
 from podwire.emulator.cluster.state.stored import write_record
-from podwire.emulator.host.oci.images import KindRegistry
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.images.table import image_modules
 from podwire.emulator.userland.workloads.registry import ImageNotFoundError
+from podwire.emulator.userland.workloads.stored_images import KindRegistry
 from tests.support.image_archives import entry, image, pack, save_docker
 
 if TYPE_CHECKING:

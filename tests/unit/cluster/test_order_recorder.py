@@ -13,7 +13,7 @@ from podwire.emulator.base.cpython.order import Order, move_code_together
 from podwire.emulator.base.cpython.order_file import OrderFile
 from podwire.emulator.base.cpython.order_recorder import Coverage, OrderRecorder
 from podwire.emulator.base.rng import real_rng
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -14,7 +14,7 @@ from podwire.agents.apiserver.storage.entries import decode
 from podwire.agents.controllers import ControllersConfig, run_controllers
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import (

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers import ControllersConfig, run_controllers
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import RestClient
 from podwire.emulator.kube.client.resource import EVENTS, JOBS, NODES, PODS
 from tests.support.kube_fakes import FakeApi

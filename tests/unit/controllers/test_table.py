@@ -17,7 +17,7 @@ from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.table import CONTROLLERS, load
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client import RestClient
 from podwire.emulator.kube.client.meta import (
     annotations_of,

@@ -12,7 +12,7 @@ import pytest
 from podwire.agents.gossip.core.events import UserEventReceived
 from podwire.agents.gossip.rpc_server import MAX_UNREAD, RpcServer
 from podwire.emulator.base.clock import Clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 
 if TYPE_CHECKING:
     from podwire.agents.gossip.core.serf.rpc import RpcSession

@@ -15,7 +15,7 @@ from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
 from podwire.agents.kubeproxy.proxier import Proxier
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICECIDRS, SERVICES
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType

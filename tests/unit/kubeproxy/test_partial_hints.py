@@ -10,7 +10,7 @@ import pytest
 
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.netfilter import run_iptables

@@ -9,7 +9,7 @@ import random
 from podwire.agents.node.observe import MAX_CAPTURE_BYTES, Observer
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.control_frames import MAX_FRAME_BYTES
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.control import Call
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.kernel import Kernel

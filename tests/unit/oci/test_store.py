@@ -10,11 +10,15 @@ import pytest
 
 from podwire.emulator.cli.kind import images as kind_images
 from podwire.emulator.cli.main import main
-from podwire.emulator.host.oci.images import RealImage, RegistryWithStore, real_image
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.images.table import image_modules
 from podwire.emulator.userland.workloads.image import Reference
+from podwire.emulator.userland.workloads.stored_images import (
+    RealImage,
+    RegistryWithStore,
+    real_image,
+)
 from tests.support.image_archives import digest, entry, image, pack, save_docker
 
 if TYPE_CHECKING:

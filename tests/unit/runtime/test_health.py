@@ -14,7 +14,7 @@ import pytest
 
 from podwire import healthcheck
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.health import answering_health_checks
 
 if TYPE_CHECKING:

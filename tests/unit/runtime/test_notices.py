@@ -13,7 +13,7 @@ from podwire.agents.bird.session_notices import SessionNotices
 from podwire.agents.kubelet.pod_notices import PodNotices
 from podwire.agents.node.route_notices import RouteNotices
 from podwire.emulator.base.notices import MAX_LINES_PER_S, Notices, format_time
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.emulator.net.stack.ip.fib import Route, RouteType

@@ -11,7 +11,7 @@ from podwire.agents.scheduler import SchedulerConfig, daemon, run_scheduler
 from podwire.agents.scheduler.core.cluster import pod_info
 from podwire.agents.scheduler.core.scheduling_queue import SchedulingQueue
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.role import RoleEnv
+from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.meta import resource_version
 from podwire.emulator.kube.client.resource import NODES, PODS
 from tests.support.kube_fakes import FakeApi

@@ -10,10 +10,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.agents.bird.core.config import Dest
-from podwire.agents.bird.core.filters.cache import FilterCache
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.messages.attributes import LLGR_STALE, Attrs, has_community
 from podwire.agents.bird.core.routes.decision import select
+from podwire.agents.bird.core.routes.filter_cache import FilterCache
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
