@@ -17,6 +17,7 @@ from podwire.emulator.host.linux.core.frames import (
     write_frame,
 )
 from podwire.emulator.net.stack.hooks import LocalDelivery
+from podwire.emulator.net.stack.ip.family import IPV4
 from podwire.emulator.net.stack.packet import ICMP, Drop, DropReason, Packet
 from podwire.emulator.net.wire import icmpv4, ipv4
 
@@ -118,7 +119,7 @@ class Cable(LocalDelivery):
         self._ns.kernel.wake()
 
     def _send(self, data: bytes, gso_size: int) -> None:
-        if data[6] & 0x3F or data[7]:
+        if ipv4.is_fragment(data):
             # Like connection tracking, the packet path wants whole packets from programs.
             whole = self._ns.ip.defragment(Packet(data))
             if whole is None:
@@ -127,6 +128,6 @@ class Cable(LocalDelivery):
         drop = self._ns.output(data, gso_size=gso_size)
         if drop is not None and drop.icmp is not None:
             # An emulated socket gets an errno; of ICMP the real kernel makes the same.
-            source = int.from_bytes(data[12:16], "big")
-            message = icmpv4.error(*drop.icmp, data[:QUOTED], mtu=drop.mtu).emit()
+            source = ipv4.source(data)
+            message = icmpv4.error(*IPV4.icmp_errors[drop.icmp], data[:QUOTED], mtu=drop.mtu).emit()
             self._write(ipv4.build(source, source, ICMP, message))

@@ -27,9 +27,9 @@ from podwire.emulator.net.aio.stack_transport import (
     endpoint_of,
     error_of,
 )
-from podwire.emulator.net.stack.sock.ping import ECHO_REPLY
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
 
 if TYPE_CHECKING:
     import ssl

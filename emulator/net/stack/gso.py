@@ -1,4 +1,4 @@
-"""GSO cuts TCP super-segments where they leave the host, GRO joins segments that arrive.
+"""GSO and GRO for IPv4: split outgoing TCP super-segments, and coalesce incoming segments.
 
 Source: net/ipv4/tcp_offload.c (tcp_gso_segment, tcp_gro_receive), net/ipv4/af_inet.c.
 """
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 FIN, PSH, ACK, CWR = 0x01, 0x08, 0x10, 0x80
 # A super-segment's total length is a 16-bit field (GSO_LEGACY_MAX_SIZE).
 MAX_LENGTH: Final = 65535
-# The least payload of a piece (TCP_MIN_SND_MSS), which bounds their number.
+# The least payload of a segment (TCP_MIN_SND_MSS), which bounds their number.
 MIN_SIZE: Final = 48
 # VXLAN header and inner Ethernet header: what precedes the inner packet.
 VXLAN_PREFIX: Final = vxlan.HEADER_LEN + 14
@@ -28,7 +28,7 @@ _LENGTH_IDENT = struct.Struct("!HH")
 
 
 def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
-    """Cut a super-segment into whole IPv4 packets with their own headers and checksums.
+    """Split a super-segment into whole IPv4 packets with their own headers and checksums.
 
     ``data`` is an IPv4 packet with a TCP segment; its TCP checksum is ignored.  Each packet is
     preceded by ``prefix``.
@@ -105,8 +105,16 @@ def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
         seq = (seq + size) & 0xFFFFFFFF
 
 
+def segment_length(data: bytes, gso_size: int) -> int:
+    """Return the length of a full segment of a super-segment, which may be inside IP in IP."""
+    start = (data[0] & 15) * 4
+    if data[9] == IPIP:
+        start += (data[start] & 15) * 4
+    return start + (data[start + 12] >> 4) * 4 + gso_size
+
+
 def outer_segments(data: bytes, gso_size: int) -> list[bytes]:
-    """Cut a super-segment that may be inside IP in IP or VXLAN; outer headers are numbered."""
+    """Split a super-segment that may be inside IP in IP or VXLAN; outer headers are numbered."""
     if data[9] == TCP:
         return segments(data, gso_size)
     header_len = (data[0] & 15) * 4
@@ -141,7 +149,7 @@ def has_plain_header(data: bytes, at: int) -> bool:
 
 
 def is_super_segment(data: bytes, at: int, gso_size: int) -> bool:
-    """True if ``data[at:]`` is TCP with DF and a plain header that would be cut into several."""
+    """True if ``data[at:]`` is TCP with DF and a plain header that GSO would split."""
     if len(data) < at + 40 or not has_plain_header(data, at):
         return False
     tcp_len = (data[at + 32] >> 4) * 4
@@ -217,7 +225,7 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
             or data[40:start] != options
             or int.from_bytes(data[24:28], "big") != seq
             or data[33] not in (ACK, ACK | PSH)
-            or not _is_whole(data)
+            or not _is_intact(data)
         ):
             break
         payloads.append(data[start:])
@@ -229,7 +237,7 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
     return payloads, flags
 
 
-def _is_whole(data: bytes) -> bool:
+def _is_intact(data: bytes) -> bool:
     """True for an unfragmented packet with valid checksums: a joined one has none of TCP."""
     length = len(data)
     if data[0] != 0x45 or data[2] << 8 | data[3] != length or data[6] & 0x3F or data[7]:

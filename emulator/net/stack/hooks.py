@@ -67,8 +67,8 @@ class LocalDelivery(Protocol):
     def deliver(self, packet: Packet) -> Drop | None:
         """Take a UDP or TCP packet addressed to this namespace.
 
-        No socket: Drop(NO_SOCKET, icmp=(3, 3)) for UDP; for TCP the RST is sent by the sockets
-        themselves and the answer is Drop(NO_SOCKET).
+        Without a socket, return Drop(NO_SOCKET): for UDP with ``IcmpError.PORT_UNREACHABLE``, for
+        TCP after sending the RST.
         """
 
     def icmp_error(self, packet: Packet) -> None:

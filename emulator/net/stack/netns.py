@@ -11,10 +11,12 @@ from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.ip.addressing import Addressing
 from podwire.emulator.net.stack.ip.arp import ArpLayer
+from podwire.emulator.net.stack.ip.family import IPV4
 from podwire.emulator.net.stack.ip.fib import Fib, Route, RouteType, path_hash
 from podwire.emulator.net.stack.ip.icmp import IcmpLayer
+from podwire.emulator.net.stack.ip.ipv4_path import Ipv4Path
 from podwire.emulator.net.stack.ip.neigh import NeighbourTable
-from podwire.emulator.net.stack.ip.path import IP_FORWARD, REFUSALS, Ipv4Path
+from podwire.emulator.net.stack.ip.path import REJECTING_ROUTES
 from podwire.emulator.net.stack.links import Links
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, Packet
 from podwire.emulator.net.stack.records import NeighState
@@ -237,7 +239,8 @@ class NetNs:
     def forwards(self, dev: str) -> bool:
         """True if packets that arrive by ``dev`` may be forwarded."""
         return bool(
-            self.sysctl.get(IP_FORWARD) or self.sysctl.get(f"net.ipv4.conf.{dev}.forwarding")
+            self.sysctl.get(IPV4.forwarding_sysctl)
+            or self.sysctl.get(f"net.ipv4.conf.{dev}.forwarding")
         )
 
     def device_sysctl(self, name: str, dev: str) -> int:
@@ -294,7 +297,7 @@ class NetNs:
         if way.dst != dst or way.generation != self.kernel.generation:
             route = self.route_output(dst)
             source = None
-            if route is not None and route.type not in REFUSALS:
+            if route is not None and route.type not in REJECTING_ROUTES:
                 source = self.preferred_source(route, dst)
             way = self._last_way = _Way(dst, self.kernel.generation, route, source)
         return way
@@ -304,7 +307,7 @@ class NetNs:
         route = self.route_output(dst)
         if route is None:
             return DropReason.NO_ROUTE
-        refusal = REFUSALS.get(route.type)
+        refusal = REJECTING_ROUTES.get(route.type)
         return refusal[0] if refusal is not None else None
 
     def preferred_source(self, route: Route, dst: int) -> int | None:
@@ -451,7 +454,7 @@ class NetNs:
         """Drop a packet: count it, and send its ICMP error or reset."""
         self.count_drop(drop, packet)
         if drop.icmp is not None:
-            self.icmp.send_error(packet, *drop.icmp, mtu=drop.mtu)
+            self.icmp.send_error(packet, drop.icmp, mtu=drop.mtu)
         elif drop.reset:
             self.icmp.send_reset(packet)
 

@@ -1,28 +1,29 @@
-"""The packet that the packet path works on, and what its stages return.
+"""The packet that passes through a namespace, and the verdicts of the stages it passes.
 
-A ``Packet`` is Linux's sk_buff for one network namespace: a complete IPv4 packet (header and
-payload, checksums valid) with what the stack knows of it.  Each stage of the path is given a packet
-and returns ``None`` (go on) or a ``Drop``; nothing on this path raises or logs.
+A ``Packet`` corresponds to Linux's sk_buff within one network namespace: a complete IP packet with
+valid checksums, plus its metadata.  Each stage takes a packet and returns ``None`` to continue, or
+a ``Drop``.  Nothing on this path raises or logs.
 """
 
 from __future__ import annotations
 
 import enum
-import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.wire import icmpv4, ipv4
+
 if TYPE_CHECKING:
+    from podwire.emulator.net.addr import Addr
     from podwire.emulator.net.stack.flow_cache.log import FlowLog
     from podwire.emulator.net.stack.netfilter.conntrack.table import Connection
     from podwire.emulator.net.stack.trace import Trace
 
 ICMP, IPIP, TCP, UDP = 1, 4, 6, 17
-# Of a packet without options: first byte, flags and offset, TTL, protocol, addresses, ports.
-_HEADER: Final = struct.Struct("!B5xHBB2xIIHH")
+_PLAIN_SIZE: Final = ipv4.PLAIN_HEADER.size
 
 
 class DropReason(enum.StrEnum):
-    """Why a packet ended; each has a counter in its namespace (names after dropreason-core.h)."""
+    """Why a packet was dropped; a namespace counts each (names follow dropreason-core.h)."""
 
     BAD_CHECKSUM = "bad_checksum"
     BAD_HEADER = "bad_header"
@@ -55,6 +56,21 @@ class DropReason(enum.StrEnum):
     LINK_BROKEN = "link_broken"
 
 
+class IcmpError(enum.Enum):
+    """The reason for an ICMP error; ``Family.icmp_errors`` maps it to a type and code."""
+
+    NO_ROUTE = enum.auto()
+    HOST_UNREACHABLE = enum.auto()
+    PROTOCOL_UNREACHABLE = enum.auto()
+    PORT_UNREACHABLE = enum.auto()
+    TOO_BIG = enum.auto()
+    NET_PROHIBITED = enum.auto()
+    HOST_PROHIBITED = enum.auto()
+    ADMIN_PROHIBITED = enum.auto()
+    TTL_EXCEEDED = enum.auto()
+    REASSEMBLY_TIMEOUT = enum.auto()
+
+
 class Counter:
     """Packets and bytes of one rule, chain policy, device direction or drop reason."""
 
@@ -70,12 +86,12 @@ class Counter:
 
 
 class Packet:
-    """One IPv4 packet inside one namespace.
+    """One IP packet inside one namespace.
 
-    ``data`` is the whole packet; ``src dst proto ttl sport dport`` are parsed from it once
-    (ports are 0 for protocols without them and for later fragments).  ``replace`` is the only way
-    to change the bytes.  With ``gso_size`` non-zero the packet is a TCP super-segment whose
-    payload is cut into pieces of that many bytes when it leaves the host, as in Linux.
+    ``data`` is the complete packet, and ``replace`` is the only way to change it.  The header
+    fields are parsed once: ``frag`` is the word with the flags and the fragment offset, and the
+    ports are 0 except in TCP and UDP headers.  A non-zero ``gso_size`` marks a TCP super-segment,
+    whose payload is split into segments of that size when it leaves the host, as in Linux.
     """
 
     __slots__ = (
@@ -85,6 +101,7 @@ class Packet:
         "dport",
         "dst",
         "flow",
+        "frag",
         "gso_size",
         "header_len",
         "in_dev",
@@ -98,8 +115,9 @@ class Packet:
     )
 
     data: bytes
-    src: int
-    dst: int
+    src: Addr
+    dst: Addr
+    frag: int
     proto: int
     ttl: int
     header_len: int
@@ -119,38 +137,41 @@ class Packet:
         self.replace(data)
 
     def replace(self, data: bytes) -> None:
-        """Take new bytes and parse the fields again."""
+        """Set new bytes and parse the header fields again."""
         self.data = data
-        if len(data) >= _HEADER.size:
-            first, fragment, self.ttl, proto, self.src, self.dst, self.sport, self.dport = (
-                _HEADER.unpack_from(data)
+        if len(data) >= _PLAIN_SIZE:
+            first, self.frag, self.ttl, proto, self.src, self.dst, self.sport, self.dport = (
+                ipv4.PLAIN_HEADER.unpack_from(data)
             )
-            if first == 0x45 and not fragment & 0x1FFF and proto in (TCP, UDP):
-                self.header_len, self.proto = 20, proto
+            if first == ipv4.PLAIN_FIRST_BYTE and not self.frag & ipv4.OFFSET_MASK:
+                self.header_len, self.proto = ipv4.HEADER_LEN, proto
+                if proto not in (TCP, UDP):
+                    self.sport = self.dport = 0
                 return
-        header_len = (data[0] & 15) * 4
-        self.header_len = header_len
-        self.ttl = data[8]
-        proto = self.proto = data[9]
-        self.src = int.from_bytes(data[12:16], "big")
-        self.dst = int.from_bytes(data[16:20], "big")
-        later_fragment = (data[6] & 0x1F) or data[7]
-        if proto in (TCP, UDP) and not later_fragment and len(data) >= header_len + 4:
-            self.sport = int.from_bytes(data[header_len : header_len + 2], "big")
-            self.dport = int.from_bytes(data[header_len + 2 : header_len + 4], "big")
-        else:
-            self.sport = self.dport = 0
+        self.header_len, self.frag, self.ttl, self.proto, self.src, self.dst = ipv4.fields(data)
+        ports = ipv4.ports(data) if self.proto in (TCP, UDP) else None
+        self.sport, self.dport = ports or (0, 0)
+
+    def quoted(self) -> Packet | None:
+        """Return the truncated packet that this ICMP error quotes; None if it has no IP header."""
+        inner = self.data[self.header_len + icmpv4.HEADER_LEN :]
+        return Packet(inner) if ipv4.has_header(inner) else None
+
+    @property
+    def payload_len(self) -> int:
+        """The number of bytes after the IP header."""
+        return len(self.data) - self.header_len
 
 
 class Drop(NamedTuple):
-    """The packet ends here.  ``detail`` names the rule or route that caused it.
+    """The verdict that drops a packet.  ``detail`` names the rule or route that caused it.
 
-    ``icmp`` is the (type, code) of the ICMP error owed to the sender, ``mtu`` the next-hop MTU for
-    fragmentation-needed, ``reset`` True where a TCP RST is owed (REJECT --reject-with tcp-reset).
+    ``icmp`` is the ICMP error to send to the source, with the next-hop ``mtu`` for ``TOO_BIG``.
+    ``reset`` requests a TCP RST instead (REJECT --reject-with tcp-reset).
     """
 
     reason: DropReason
     detail: str = ""
-    icmp: tuple[int, int] | None = None
+    icmp: IcmpError | None = None
     mtu: int = 0
     reset: bool = False

@@ -5,21 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.net.addr import format_mac
-from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP
-from podwire.emulator.net.wire import icmpv4, sleeve, vxlan
+from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
+from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, sleeve, tcp, udp, vxlan
 from podwire.emulator.net.wire.describe import VXLAN_PORTS, describe_packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
-    from podwire.emulator.net.stack.packet import Packet
 
-# Steps of one trace: a probe and its answers through ten nodes are some hundreds.
+# Steps of one trace: a probe and its replies through ten nodes are some hundreds.
 MAX_STEPS: Final = 4096
 # How many levels of tunnels and quoted packets are searched.
 MAX_DEPTH: Final = 3
 # Shortest UDP payload token: a shorter one matches other packets.
 MIN_TOKEN: Final = 8
-_VXLAN_INNER: Final = 8 + vxlan.HEADER_LEN + 14
 
 
 class TraceStep(NamedTuple):
@@ -65,63 +63,54 @@ class TraceFilter(NamedTuple):
         return cls(UDP, token=token)
 
     def matches(self, data: bytes, depth: int = 0) -> bool:
-        """True for the probe, its answers and ICMP errors that quote it, in tunnels too."""
-        if len(data) < 20:
+        """Return True for the probe, its replies and ICMP errors that quote it, also in tunnels."""
+        if len(data) < ipv4.HEADER_LEN:
             return False
-        start = (data[0] & 15) * 4
-        proto = data[9]
-        body = data[start:]
-        if proto == self.proto and not ((data[6] & 0x1F) or data[7]) and self._is_probe(body):
+        packet = Packet(data)
+        proto, body = packet.proto, data[packet.header_len :]
+        if proto == self.proto and not packet.frag & ipv4.OFFSET_MASK and self._is_probe(body):
             return True
         if depth >= MAX_DEPTH:
             return False
-        if proto == ICMP and len(body) > icmpv4.HEADER_LEN and body[0] in icmpv4.ERROR_TYPES:
+        if proto == ICMP and body and data[packet.header_len] in icmpv4.ERROR_TYPES:
             return self.matches(body[icmpv4.HEADER_LEN :], depth + 1)
         if proto == IPIP:
             return self.matches(body, depth + 1)
-        if proto == UDP and len(body) > _VXLAN_INNER:
-            port = body[2] << 8 | body[3]
-            if port == sleeve.PORT:
-                return self._mesh_frame(body, depth) is not None
-            if port in VXLAN_PORTS and body[_VXLAN_INNER - 2 : _VXLAN_INNER] == b"\x08\x00":
-                return self.matches(body[_VXLAN_INNER:], depth + 1)
-        return False
+        if proto == UDP and packet.dport in VXLAN_PORTS:
+            return self._frame_matches(body[udp.HEADER_LEN + vxlan.HEADER_LEN :], depth)
+        return self.mesh_frame(packet, depth) is not None
 
-    def mesh_frame(self, data: bytes) -> sleeve.MeshFrame | None:
-        """The frame with the probe, if ``data`` is a packet that carries it between mesh peers."""
-        if len(data) < 20 or data[9] != UDP:
+    def mesh_frame(self, packet: Packet, depth: int = 0) -> sleeve.MeshFrame | None:
+        """Return the frame with the probe, if ``packet`` carries it between Weave peers."""
+        if packet.proto != UDP or packet.dport != sleeve.PORT:
             return None
-        body = data[(data[0] & 15) * 4 :]
-        is_mesh = len(body) > _VXLAN_INNER and body[2] << 8 | body[3] == sleeve.PORT
-        return self._mesh_frame(body, 0) if is_mesh else None
-
-    def _mesh_frame(self, datagram: bytes, depth: int) -> sleeve.MeshFrame | None:
-        for each in sleeve.parse_frames(datagram[8 + sleeve.NAME_SIZE :]):
-            if each.frame[12:14] == b"\x08\x00" and self.matches(each.frame[14:], depth + 1):
+        start = packet.header_len + udp.HEADER_LEN + sleeve.NAME_SIZE
+        for each in sleeve.parse_frames(packet.data[start:]):
+            if self._frame_matches(each.frame, depth):
                 return each
         return None
 
+    def _frame_matches(self, frame: bytes, depth: int) -> bool:
+        is_ip = ethernet.ethertype(frame) == ethernet.ETHERTYPE_IPV4
+        return is_ip and self.matches(frame[ethernet.HEADER_LEN :], depth + 1)
+
     def _is_probe(self, body: bytes) -> bool:
+        # An ICMP error may quote only eight bytes, which for TCP end with the sequence number.
+        if len(body) < 8:
+            return False
         if self.proto == TCP:
-            if len(body) < 8:
-                return False
-            seq = int.from_bytes(body[4:8], "big")
             after = (self.number + 1) & 0xFFFFFFFF
-            # A quoted segment may be cut after the sequence number.
-            ack = int.from_bytes(body[8:12], "big") if len(body) >= 14 else None
-            acknowledges = ack == after and bool(body[13] & 0x10) if ack is not None else False
-            return seq == self.number or acknowledges
+            acknowledges = bool(tcp.flags_of(body, 0) & tcp.ACK) and tcp.ack_of(body, 0) == after
+            return tcp.seq_of(body, 0) == self.number or acknowledges
         if self.proto == ICMP:
+            kind, _ = icmpv4.type_and_code(body, 0)
+            has_token = self.token != b"" and self.token in body[icmpv4.HEADER_LEN :]
             return (
-                len(body) >= 8
-                and body[0] in (icmpv4.ECHO_REQUEST, icmpv4.ECHO_REPLY)
-                and int.from_bytes(body[6:8], "big") == self.number
-                and (
-                    int.from_bytes(body[4:6], "big") == self.ident
-                    or (self.token != b"" and self.token in body[8:])
-                )
+                kind in (icmpv4.ECHO_REQUEST, icmpv4.ECHO_REPLY)
+                and icmpv4.seq_of(body, 0) == self.number
+                and (icmpv4.ident_of(body, 0) == self.ident or has_token)
             )
-        return self.token in body[8:]
+        return self.token in body[udp.HEADER_LEN :]
 
 
 class TraceBuffer:
@@ -144,12 +133,12 @@ class TraceBuffer:
             return
         kernel, data = self._kernel, packet.data
         text = describe_packet(data)
-        carried = self._wanted.mesh_frame(data)
+        carried = self._wanted.mesh_frame(packet)
         if carried is not None:
             ends = f"{format_mac(carried.source)} > {format_mac(carried.destination)}"
-            text += f", weave {ends}: {describe_packet(carried.frame[14:])}"
+            text += f", weave {ends}: {describe_packet(carried.frame[ethernet.HEADER_LEN :])}"
         self.steps.append(
-            TraceStep(kernel.clock(), kernel.hostname, netns, stage, detail, text, data[8])
+            TraceStep(kernel.clock(), kernel.hostname, netns, stage, detail, text, packet.ttl)
         )
 
     def take(self) -> list[TraceStep]:

@@ -24,8 +24,28 @@ class Frame(NamedTuple):
         """Read a frame; WireError if it is shorter than its header."""
         if len(data) < HEADER_LEN:
             raise WireError(f"truncated Ethernet header: {len(data)} bytes of {HEADER_LEN}")
-        return cls(data[:6], data[6:12], data[12] << 8 | data[13], data[14:])
+        return cls(destination(data), source(data), ethertype(data), data[HEADER_LEN:])
 
     def emit(self) -> bytes:
         """Return the bytes."""
         return b"".join((self.dst, self.src, self.ethertype.to_bytes(2, "big"), self.payload))
+
+
+def destination(frame: bytes) -> bytes:
+    """Return the destination MAC address."""
+    return frame[:6]
+
+
+def source(frame: bytes) -> bytes:
+    """Return the source MAC address."""
+    return frame[6:12]
+
+
+def ethertype(frame: bytes) -> int:
+    """Return the EtherType; 0 if the header is truncated."""
+    return frame[12] << 8 | frame[13] if len(frame) >= HEADER_LEN else 0
+
+
+def is_group(mac: bytes) -> bool:
+    """Return True for a multicast or broadcast MAC address."""
+    return bool(mac[0] & 1)

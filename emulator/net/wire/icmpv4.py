@@ -21,13 +21,18 @@ SOURCE_QUENCH: Final = 4
 ERROR_TYPES: Final = frozenset(
     (UNREACHABLE, SOURCE_QUENCH, REDIRECT, TIME_EXCEEDED, PARAMETER_PROBLEM)
 )
+# The reply type of each query: echo, timestamp, information and address mask.
+QUERY_REPLY: Final = {8: 0, 13: 14, 15: 16, 17: 18}
+REPLY_QUERY: Final = {reply: query for query, reply in QUERY_REPLY.items()}
+# The types that have an identifier.
+QUERY_TYPES: Final = frozenset((*QUERY_REPLY, *REPLY_QUERY))
 # Codes of UNREACHABLE (RFC 792, RFC 1122 section 3.2.2.1, RFC 1812 section 5.2.7.1).
 NET, HOST, PROTOCOL, PORT, FRAG_NEEDED = 0, 1, 2, 3, 4
 NET_PROHIBITED, HOST_PROHIBITED, ADMIN_PROHIBITED = 9, 10, 13
 # Codes of TIME_EXCEEDED.
 TTL, REASSEMBLY = 0, 1
 
-_HEADER = struct.Struct("!BBHI")
+_HEADER: Final = struct.Struct("!BBHI")
 
 
 class Icmp(NamedTuple):
@@ -77,3 +82,32 @@ def echo_request(ident: int, seq: int, payload: bytes = b"") -> Icmp:
 def error(kind: int, code: int, quoted: bytes, *, mtu: int = 0) -> Icmp:
     """Return an error about the packet whose first bytes are ``quoted``."""
     return Icmp(kind, code, mtu, quoted)
+
+
+def echo_reply(data: bytes, at: int) -> bytes:
+    """Return the reply to the echo request at ``data[at]``, with the checksum adjusted."""
+    value = (data[at + 2] << 8 | data[at + 3]) + 0x800
+    value = (value & 0xFFFF) + (value >> 16)
+    return b"".join((b"\x00\x00", value.to_bytes(2, "big"), data[at + 4 :]))
+
+
+def type_and_code(data: bytes, at: int) -> tuple[int, int]:
+    """Return the type and code of the message at ``data[at]``, which has at least two bytes."""
+    return data[at], data[at + 1]
+
+
+def ident_of(data: bytes, at: int) -> int:
+    """Return the identifier of the query or reply at ``data[at]``."""
+    return data[at + 4] << 8 | data[at + 5]
+
+
+def seq_of(data: bytes, at: int) -> int:
+    """Return the sequence number of the query or reply at ``data[at]``."""
+    return data[at + 6] << 8 | data[at + 7]
+
+
+def next_hop_mtu(data: bytes, at: int) -> int | None:
+    """Return the MTU in a fragmentation-needed error at ``data[at]``; None for other messages."""
+    if data[at] != UNREACHABLE or data[at + 1] != FRAG_NEEDED:
+        return None
+    return data[at + 6] << 8 | data[at + 7]

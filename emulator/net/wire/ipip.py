@@ -11,6 +11,7 @@ PROTO: Final = 4
 # Explicit congestion notification, the low bits of TOS (RFC 3168).
 ECT_0: Final = 2
 CE: Final = 3
+ECN_MASK: Final = 3
 
 
 def encapsulate(inner: bytes, src: int, dst: int, *, ttl: int = 0, ident: int = 0) -> bytes:
@@ -20,7 +21,7 @@ def encapsulate(inner: bytes, src: int, dst: int, *, ttl: int = 0, ident: int = 
     inside); ``ttl`` 0 copies its TTL too.
     """
     frag = int.from_bytes(inner[6:8], "big") & ipv4.DF
-    ecn = inner[1] & 3
+    ecn = inner[1] & ECN_MASK
     tos = ECT_0 if ecn == CE else ecn
     return ipv4.build(src, dst, PROTO, inner, ttl=ttl or inner[8], ident=ident, frag=frag, tos=tos)
 

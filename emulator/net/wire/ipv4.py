@@ -1,25 +1,37 @@
-"""IPv4 (RFC 791): validation, headers, TTL, fragmentation."""
+"""IPv4 (RFC 791): validation, header fields, TTL and fragmentation.
+
+The field readers take a packet of at least ``HEADER_LEN`` bytes.  It may be truncated after that,
+as in a capture or an ICMP error.
+"""
 
 from __future__ import annotations
 
 import struct
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.wire.checksum import checksum
 
+if TYPE_CHECKING:
+    from podwire.emulator.net.addr import Addr
+
 HEADER_LEN: Final = 20
 MAX_LENGTH: Final = 65535
-MIN_MTU: Final = 68  # RFC 791: every module takes a packet of 68 bytes without cutting it
+MIN_MTU: Final = 68  # RFC 791: every module forwards 68 bytes without fragmenting them
 DF: Final = 0x4000
 MF: Final = 0x2000
 OFFSET_MASK: Final = 0x1FFF
+FRAGMENT_MASK: Final = MF | OFFSET_MASK  # non-zero in every fragment
 DEFAULT_TTL: Final = 64  # net.ipv4.ip_default_ttl
 ICMP: Final = 1
 TCP: Final = 6
 UDP: Final = 17
 
-_HEADER = struct.Struct("!BBHHHBBHII")
+# Without options: first byte, flags and offset, TTL, protocol, addresses, TCP or UDP ports.
+PLAIN_HEADER: Final = struct.Struct("!B5xHBB2xIIHH")
+PLAIN_FIRST_BYTE: Final = 0x45
+_HEADER: Final = struct.Struct("!BBHHHBBHII")
+_FIELDS: Final = struct.Struct("!B5xHBB2xII")
 # Options copied into every fragment have this bit (RFC 791 section 3.1).
 _OPTION_COPIED = 0x80
 
@@ -60,8 +72,89 @@ class Ipv4(NamedTuple):
         )
 
 
+def fields(data: bytes) -> tuple[int, int, int, int, Addr, Addr]:
+    """Return the header length, flags-and-offset word, TTL, protocol, source and destination."""
+    first, frag, ttl, proto, src, dst = _FIELDS.unpack_from(data)
+    return (first & 15) * 4, frag, ttl, proto, src, dst
+
+
+def has_header(data: bytes) -> bool:
+    """Return True if ``data`` starts with a complete IPv4 header; the checksum is not verified."""
+    return len(data) >= HEADER_LEN and 0x45 <= data[0] <= 0x4F and header_length(data) <= len(data)
+
+
+def header_length(data: bytes) -> int:
+    """Return the length of the header, including options."""
+    return (data[0] & 15) * 4
+
+
+def total_length(data: bytes) -> int:
+    """Return the total length field."""
+    return data[2] << 8 | data[3]
+
+
+def tos_of(data: bytes) -> int:
+    """Return the TOS byte."""
+    return data[1]
+
+
+def ident_of(data: bytes) -> int:
+    """Return the identification field."""
+    return data[4] << 8 | data[5]
+
+
+def ttl_of(data: bytes) -> int:
+    """Return the TTL."""
+    return data[8]
+
+
+def protocol(data: bytes) -> int:
+    """Return the protocol number."""
+    return data[9]
+
+
+def source(data: bytes) -> int:
+    """Return the source address."""
+    return int.from_bytes(data[12:16], "big")
+
+
+def destination(data: bytes) -> int:
+    """Return the destination address."""
+    return int.from_bytes(data[16:20], "big")
+
+
+def is_fragment(data: bytes) -> bool:
+    """Return True for any fragment, including the first."""
+    return bool(data[6] & 0x3F or data[7])
+
+
+def is_later_fragment(data: bytes) -> bool:
+    """Return True for a fragment other than the first, which has no transport header."""
+    return bool(data[6] & 0x1F or data[7])
+
+
+def ports(data: bytes) -> tuple[int, int] | None:
+    """Return the source and destination port; None for a later fragment or a truncated packet.
+
+    The caller checks that the protocol has ports: TCP, UDP, UDP-Lite or SCTP.
+    """
+    at = (data[0] & 15) * 4
+    if len(data) < at + 4 or is_later_fragment(data):
+        return None
+    return data[at] << 8 | data[at + 1], data[at + 2] << 8 | data[at + 3]
+
+
+def flow_key(data: bytes) -> bytes:
+    """Return the bytes of the protocol, the addresses and, for TCP and UDP, the ports."""
+    key = data[9:10] + data[12:20]
+    if data[9] in (TCP, UDP) and not (data[6] & 0x1F or data[7]):
+        at = (data[0] & 15) * 4
+        key += data[at : at + 4]
+    return key
+
+
 def validate(data: bytes) -> bytes:
-    """Return the packet cut to its total length; WireError says what is wrong (Linux: ip_rcv)."""
+    """Return the packet trimmed to its total length; raises WireError if it is invalid (ip_rcv)."""
     size = len(data)
     if size < HEADER_LEN:
         raise WireError(f"truncated IPv4 header: {size} bytes of {HEADER_LEN}")
@@ -127,7 +220,7 @@ def with_total_length(header: bytes, total: int, ident: int, frag: int) -> bytes
 
 
 def fragment(data: bytes, mtu: int) -> list[bytes]:
-    """Cut a packet into fragments of at most ``mtu`` bytes (RFC 791 section 3.2).
+    """Split a packet into fragments of at most ``mtu`` bytes (RFC 791 section 3.2).
 
     The packet itself may be a fragment.  A smaller ``mtu`` than MIN_MTU counts as that.
     """
@@ -144,17 +237,17 @@ def fragment(data: bytes, mtu: int) -> list[bytes]:
     position = 0
     while position < len(payload):
         head = header if position == 0 else later_header
-        room = (mtu - len(head)) & ~7
-        piece = payload[position : position + room]
-        more = position + len(piece) < len(payload)
+        space = (mtu - len(head)) & ~7
+        chunk = payload[position : position + space]
+        more = position + len(chunk) < len(payload)
         word = (flags | MF if more else flags) | (offset + position) >> 3
-        out.append(with_total_length(head, len(head) + len(piece), ident, word) + piece)
-        position += len(piece)
+        out.append(with_total_length(head, len(head) + len(chunk), ident, word) + chunk)
+        position += len(chunk)
     return out
 
 
 def _header_of_later(header: bytes) -> bytes:
-    """The header of every fragment but the first: only options with the copied bit stay."""
+    """Return the header of later fragments, which keeps only options with the copied bit."""
     if len(header) == HEADER_LEN:
         return header
     kept = bytearray()

@@ -1,19 +1,14 @@
-"""Change addresses and ports in the bytes of a packet, checksums kept by RFC 1624.
+"""Rewrites addresses and ports in an IPv4 packet, and updates its checksums (RFC 1624).
 
-Only the words that change enter the arithmetic, so a checksum that was wrong stays wrong and one
-left at zero by UDP (no checksum, RFC 768) stays zero.  Works the same on super-segments.
+Only the words that change enter the arithmetic, so a wrong checksum stays wrong, and UDP's "no
+checksum" value of zero (RFC 768) stays zero.  Super-segments are handled in the same way.
 """
 
 from __future__ import annotations
 
 from podwire.emulator.net.wire.checksum import adjust, checksum
+from podwire.emulator.net.wire.icmpv4 import ERROR_TYPES
 from podwire.emulator.net.wire.ipv4 import ICMP, TCP, UDP
-
-# ICMP errors carry the start of the packet they are about (RFC 792).
-ICMP_ERROR_TYPES = frozenset((3, 4, 5, 11, 12))
-# Queries have an identifier and a reply type: echo, timestamp, information, address mask.
-ICMP_QUERY_REPLY = {8: 0, 13: 14, 15: 16, 17: 18}
-ICMP_REPLY_QUERY = {reply: query for query, reply in ICMP_QUERY_REPLY.items()}
 
 
 def _words(value: int) -> int:
@@ -24,8 +19,8 @@ def rewrite_bytes(data: bytes, *, source: bool, ip: int, port: int) -> bytes:
     """Return ``data``, an IPv4 packet, with one end replaced.
 
     ``source`` chooses the end.  ``port`` is the TCP or UDP port of that end, or for ICMP queries
-    the identifier; other protocols and later fragments ignore it.  The packet may be cut short
-    (as inside an ICMP error): fields that are not there are left out.
+    the identifier; other protocols and later fragments ignore it.  The packet may be truncated
+    (as inside an ICMP error): missing fields are skipped.
     """
     header_len = (data[0] & 15) * 4
     proto = data[9]
@@ -40,16 +35,16 @@ def rewrite_bytes(data: bytes, *, source: bool, ip: int, port: int) -> bytes:
     if (data[6] & 0x1F) or data[7]:
         return bytes(head) + data[header_len + 20 :]
 
-    room = len(head) - header_len
+    available = len(head) - header_len
     if proto in (TCP, UDP):
-        if room >= 4:
+        if available >= 4:
             at = header_len if source else header_len + 2
             old_sum += int.from_bytes(head[at : at + 2], "big")
             new_sum += port
             head[at : at + 2] = port.to_bytes(2, "big")
         at = header_len + (16 if proto == TCP else 6)
     elif proto == ICMP:
-        if room < 8 or head[header_len] in ICMP_ERROR_TYPES:
+        if available < 8 or head[header_len] in ERROR_TYPES:
             return bytes(head) + data[header_len + 20 :]
         at = header_len + 4
         # The pseudo header is no part of ICMP's checksum (RFC 792): only the identifier counts.

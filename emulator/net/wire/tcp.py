@@ -10,6 +10,7 @@ from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 
 HEADER_LEN: Final = 20
 PROTO: Final = 6
+CHECKSUM_OFFSET: Final = 16
 FIN: Final = 0x01
 SYN: Final = 0x02
 RST: Final = 0x04
@@ -106,7 +107,7 @@ class Tcp(NamedTuple):
 
     @classmethod
     def parse(cls, data: bytes, src: int, dst: int, *, verify: bool = True) -> Tcp:
-        """Read and check a segment; ``verify`` False takes any checksum (a super-segment's)."""
+        """Parse a segment; ``verify=False`` accepts any checksum, as a super-segment needs."""
         if len(data) < HEADER_LEN:
             raise WireError(f"truncated TCP header: {len(data)} bytes of {HEADER_LEN}")
         sport, dport, seq, ack, offset, flags, window, _, urgent = _HEADER.unpack_from(data)
@@ -131,3 +132,40 @@ class Tcp(NamedTuple):
         data = b"".join((head, options, self.payload))
         value = checksum(data, pseudo_header_sum(src, dst, PROTO, len(data)))
         return b"".join((data[:16], value.to_bytes(2, "big"), data[18:]))
+
+
+# The following functions read a segment that starts at ``data[at]`` and may be truncated.
+
+
+def header_length(data: bytes, at: int) -> int:
+    """Return the length of the header, including options; 0 if its fixed part is truncated."""
+    return (data[at + 12] >> 4) * 4 if len(data) >= at + HEADER_LEN else 0
+
+
+def flags_of(data: bytes, at: int) -> int:
+    """Return the flags; 0 if the segment ends before them."""
+    return data[at + 13] if len(data) > at + 13 else 0
+
+
+def seq_of(data: bytes, at: int) -> int:
+    """Return the sequence number, which is within the 8 bytes that an ICMP error quotes."""
+    return int.from_bytes(data[at + 4 : at + 8], "big")
+
+
+def ack_of(data: bytes, at: int) -> int:
+    """Return the acknowledgment number."""
+    return int.from_bytes(data[at + 8 : at + 12], "big")
+
+
+def has_option(data: bytes, at: int, wanted: int) -> bool:
+    """Return True if the header has an option of the given kind."""
+    end = min(at + header_length(data, at), len(data))
+    at += HEADER_LEN
+    while at < end:
+        kind = data[at]
+        if kind == wanted:
+            return True
+        if kind == OPT_END:
+            return False
+        at += 1 if kind == OPT_NOP or at + 1 >= end else max(data[at + 1], 2)
+    return False

@@ -1,7 +1,7 @@
-"""The TCP segment as the TCP core sees it, and its bytes (RFC 9293 section 3.1).
+"""TCP segments as the TCP state machine sees them, and their encoding (RFC 9293 section 3.1).
 
-This is the hot path's form: one ``struct`` call a header, options parsed only where there are any.
-Sequence numbers here are the 32-bit ones of the wire; ``tcp.py`` unwraps them.
+This is the codec of the hot path: one ``struct`` call per header, and options are parsed only if
+present.  Sequence numbers are the 32-bit values on the wire; ``stack/sock/tcp.py`` unwraps them.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ NO_OPTIONS: Final = Options()
 
 
 class Segment(NamedTuple):
-    """One segment, or with ``gso_size`` > 0 a super-segment of pieces of that many bytes.
+    """One segment, or with ``gso_size`` > 0 a super-segment of segments of that many bytes.
 
     ``window`` is the field as on the wire (not scaled).  Data segments are made by
     ``tuple.__new__``: a named tuple's own is a function of Python, also in compiled code.
@@ -54,7 +54,7 @@ class Segment(NamedTuple):
 def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -> Segment | None:
     """Read the TCP segment at ``offset`` of an IPv4 packet; None if malformed or corrupt.
 
-    A super-segment (``gso_size`` > 0) was checked piece by piece where it was put together, or
+    A super-segment (``gso_size`` > 0) was verified segment by segment when it was coalesced, or
     never left this host: its checksum field means nothing, as with Linux's CHECKSUM_PARTIAL.
     """
     end = (data[2] << 8 | data[3]) or len(data)
@@ -75,7 +75,7 @@ def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -
 def emit_packet(src: int, dst: int, sport: int, dport: int, ident: int, segment: Segment) -> bytes:
     """Return the whole IPv4 packet of a segment, DF set, checksums valid.
 
-    In a super-segment the TCP checksum field is left 0: each piece gets its own when it is cut.
+    In a super-segment the TCP checksum field is left 0: segmentation computes it for each segment.
     """
     seq, ack, flags, window, payload, options, gso_size = segment
     tail = b"" if options is NO_OPTIONS else options.emit()

@@ -22,15 +22,20 @@ class Vxlan(NamedTuple):
     @classmethod
     def parse(cls, data: bytes) -> Vxlan:
         """Read a UDP payload; WireError if short or without the I flag (RFC 7348 section 5)."""
-        if len(data) < HEADER_LEN:
-            raise WireError(f"truncated VXLAN header: {len(data)} bytes of {HEADER_LEN}")
-        if not data[0] & FLAG_VNI:
-            raise WireError(f"VXLAN flags {data[0]:#04x} without a valid VNI")
-        return cls(int.from_bytes(data[4:7], "big"), data[HEADER_LEN:])
+        return cls(vni_of(data), data[HEADER_LEN:])
 
     def emit(self) -> bytes:
         """Return the bytes."""
         return header(self.vni) + self.frame
+
+
+def vni_of(data: bytes) -> int:
+    """Return the VNI of a UDP payload; raises WireError if it is short or lacks the I flag."""
+    if len(data) < HEADER_LEN:
+        raise WireError(f"truncated VXLAN header: {len(data)} bytes of {HEADER_LEN}")
+    if not data[0] & FLAG_VNI:
+        raise WireError(f"VXLAN flags {data[0]:#04x} without a valid VNI")
+    return int.from_bytes(data[4:7], "big")
 
 
 def header(vni: int) -> bytes:

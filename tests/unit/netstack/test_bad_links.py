@@ -14,8 +14,8 @@ from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedL
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 from podwire.emulator.net.stack.packet import DropReason
-from podwire.emulator.net.stack.sock.ping import ECHO_REPLY
 from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
 from tests.support.joined_kernels import Segment
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip import reassembly
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.ip.neigh import MAX_ENTRIES
-from podwire.emulator.net.stack.ip.reassembly import MAX_PIECES
+from podwire.emulator.net.stack.ip.reassembly import MAX_FRAGMENTS
 from podwire.emulator.net.stack.netfilter.conntrack.table import EARLY_DROP_RANGE
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -119,11 +119,13 @@ class TestFragments:
         assert dropped(self.root, DropReason.BAD_HEADER) == 100
 
     def test_a_packet_comes_in_no_more_than_so_many_pieces(self) -> None:
-        data = udp.Udp(1, 5000, bytes(8 * MAX_PIECES)).emit(self.src, self.dst, with_checksum=False)
-        for number in range(MAX_PIECES):
+        data = udp.Udp(1, 5000, bytes(8 * MAX_FRAGMENTS)).emit(
+            self.src, self.dst, with_checksum=False
+        )
+        for number in range(MAX_FRAGMENTS):
             self.receive(8 * number, data[8 * number :][:8], more=True)
         assert dropped(self.root, DropReason.BAD_HEADER) == 0
-        self.receive(8 * MAX_PIECES, data[8 * MAX_PIECES :], more=True)
+        self.receive(8 * MAX_FRAGMENTS, data[8 * MAX_FRAGMENTS :], more=True)
         assert dropped(self.root, DropReason.BAD_HEADER) == 1
         assert self.sock.receive() is None
 

@@ -13,7 +13,7 @@ from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.netfilter import Netfilter, run_conntrack, run_iptables
 from podwire.emulator.net.stack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import TcpState
-from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, Packet
+from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 
 SYN, SYNACK, ACK, FIN, RST = 0x02, 0x12, 0x10, 0x11, 0x04
@@ -414,7 +414,11 @@ def test_reject_returns_the_icmp_error_to_send() -> None:
     node = Node("*filter\n-A FORWARD -p tcp -d 10.3.0.10 -j REJECT\nCOMMIT\n")
     drop = node.forward(tcp("10.2.1.5", 40000, "10.3.0.10", 80, SYN))
     assert isinstance(drop, Drop)
-    assert (drop.reason, drop.icmp, drop.reset) == (DropReason.NETFILTER_REJECT, (3, 3), False)
+    assert (drop.reason, drop.icmp, drop.reset) == (
+        DropReason.NETFILTER_REJECT,
+        IcmpError.PORT_UNREACHABLE,
+        False,
+    )
     assert "REJECT --reject-with icmp-port-unreachable" in drop.detail
 
 

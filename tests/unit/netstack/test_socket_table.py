@@ -8,7 +8,7 @@ import random
 import pytest
 
 from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.stack.sock import ports, table, udp
 from podwire.emulator.net.stack.sock.render import render_ss
 from podwire.emulator.net.stack.sock.table import SocketTable
@@ -194,7 +194,7 @@ def test_ephemeral_ports_are_in_linuxs_range_and_run_out(ns: Namespace, monkeypa
 
 def test_connect_fails_when_the_syn_cannot_be_sent(ns: Namespace) -> None:
     connection = ns.table.tcp_connect(Endpoint(THEM, 80))
-    ns.drop = Drop(DropReason.NETFILTER_REJECT, icmp=(3, 3))
+    ns.drop = Drop(DropReason.NETFILTER_REJECT, icmp=IcmpError.PORT_UNREACHABLE)
     ns.segments()
     assert connection.error == errno.ECONNREFUSED
     assert ns.table.sockets() == ()
@@ -245,7 +245,7 @@ def test_the_best_udp_socket_gets_the_datagram(ns: Namespace) -> None:
     assert connected.receive().data == b"1"
     assert wildcard.receive().data == b"3"
     drop = datagram(ns, b"4", 54)
-    assert drop.icmp == (3, 3)
+    assert drop.icmp == IcmpError.PORT_UNREACHABLE
 
 
 def test_an_unread_udp_socket_drops_datagrams_beyond_its_buffer(ns: Namespace) -> None:

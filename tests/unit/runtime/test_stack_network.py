@@ -30,6 +30,7 @@ from podwire.emulator.net.aio.remote_network import RemoteNetwork
 from podwire.emulator.net.aio.socket_server import SocketServer
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector, StackSite
+from podwire.emulator.net.stack.ip.family import IPV4
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 from podwire.emulator.net.stack.sock.table import SocketTable
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -124,7 +125,7 @@ class Host:
     def arrive(self, packet: Packet) -> Drop | None:
         drop = self.sockets.deliver(packet)
         if drop is not None and drop.icmp is not None:
-            self.refuse(packet, *drop.icmp)
+            self.refuse(packet, *IPV4.icmp_errors[drop.icmp])
         self.poke()
         return drop
 

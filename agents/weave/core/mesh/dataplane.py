@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.weave.core.mesh import oversize
 from podwire.agents.weave.core.mesh.switch import Switch
+from podwire.emulator.net.wire import ethernet
 from podwire.emulator.net.wire.ethernet import HEADER_LEN
 from podwire.emulator.net.wire.sleeve import NAME_SIZE, MeshFrame
 
@@ -76,7 +77,11 @@ class DataPlane:
         pieces = oversize.fragment(frame.frame, link.mtu)
         for piece in pieces:
             link.send(frame.source, frame.destination, piece)
-        if not pieces and frame.source == self._own and not frame.frame[0] & 1:
+        if (
+            not pieces
+            and frame.source == self._own
+            and not ethernet.is_group(ethernet.destination(frame.frame))
+        ):
             answer = oversize.refuse(frame.frame, link.mtu)
             if answer is not None:
                 self._frames.append(answer)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.wire import ethernet
 from podwire.emulator.net.wire.sleeve import MeshFrame
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ class Switch:
 
     def capture(self, frame: bytes, now: float) -> list[Copy]:
         """Take a frame from the node's bridge."""
-        destination, source = frame[:6], frame[6:12]
+        destination, source = ethernet.destination(frame), ethernet.source(frame)
         known = self.macs.get(source)
         if known is not None and known.peer != self._own:
             # It came out of the mesh here.
@@ -63,15 +64,15 @@ class Switch:
         """Take a frame from a neighbour; returns if it goes to the bridge, and copies to send."""
         if frame.destination != self._own:
             return False, self._unicast(frame.source, frame.destination, frame.frame)
-        source = frame.frame[6:12]
+        source = ethernet.source(frame.frame)
         self._learn(source, frame.source, self.macs.get(source), now)
-        there = self.macs.get(frame.frame[:6])
+        there = self.macs.get(ethernet.destination(frame.frame))
         if there is not None and there.peer == self._own:
             return True, []
         return True, self._broadcast(frame.source, frame.frame)
 
     def _learn(self, mac: bytes, peer: bytes, known: KnownMac | None, now: float) -> None:
-        if mac[0] & 1:
+        if ethernet.is_group(mac):
             # No station has a group's address.
             return
         if known is None and len(self.macs) >= MAX_MACS:

@@ -11,9 +11,9 @@ import struct
 from typing import Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.wire import ipv4
+from podwire.emulator.net.wire import ipv4, tcp, udp
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, ethertype
 
 # flags, gso_type, hdr_len, gso_size, csum_start, csum_offset
 HEADER: Final = struct.Struct("=BBHHHH")
@@ -25,9 +25,7 @@ START: Final = HEADER.size + HEADER_LEN
 # A super-segment of 64 KiB and its headers.
 MAX_FRAME: Final = START + 65536
 PLAIN: Final = bytes(HEADER.size)
-TCP, UDP = 6, 17
-TCP_CHECKSUM: Final = 16
-UDP_HEADER: Final = 8
+_CHECKSUM_LEN: Final = 2
 
 
 class Sent(NamedTuple):
@@ -44,7 +42,7 @@ def ethernet_header(mac: bytes) -> bytes:
 
 def read_frame(frame: bytes) -> list[Sent]:
     """The packets in a frame from the real side; none if it is not valid IPv4."""
-    if len(frame) < START or int.from_bytes(frame[START - 2 : START], "big") != ETHERTYPE_IPV4:
+    if ethertype(frame[HEADER.size : START]) != ETHERTYPE_IPV4:
         return []
     flags, gso_type, _, gso_size, csum_start, csum_offset = HEADER.unpack_from(frame)
     try:
@@ -64,31 +62,31 @@ def read_frame(frame: bytes) -> list[Sent]:
 
 def _payload(data: bytes, start: int) -> int:
     """The length of a TCP segment's payload; 0 if the header is not there."""
-    if len(data) < start + 20:
+    if len(data) < start + tcp.HEADER_LEN:
         return 0
-    return len(data) - start - (data[start + 12] >> 4) * 4
+    return len(data) - start - tcp.header_length(data, start)
 
 
 def write_frame(data: bytes, gso_size: int, ethernet: bytes) -> tuple[bytes, ...]:
     """The parts of the frame that brings a packet to the real side."""
     if not gso_size:
         return PLAIN, ethernet, data
-    start = (data[0] & 15) * 4
-    head_len = start + (data[start + 12] >> 4) * 4
-    is_cut = len(data) > head_len + gso_size
+    start = ipv4.header_length(data)
+    head_len = start + tcp.header_length(data, start)
+    is_gso = len(data) > head_len + gso_size
     # CHECKSUM_PARTIAL: the field holds the pseudo header's sum, and the kernel adds the rest.
-    src, dst = int.from_bytes(data[12:16], "big"), int.from_bytes(data[16:20], "big")
-    partial = pseudo_header_sum(src, dst, TCP, len(data) - start) % 0xFFFF
+    src, dst = ipv4.source(data), ipv4.destination(data)
+    partial = pseudo_header_sum(src, dst, tcp.PROTO, len(data) - start) % 0xFFFF
     header = HEADER.pack(
         NEEDS_CSUM,
-        GSO_TCPV4 if is_cut else 0,
+        GSO_TCPV4 if is_gso else 0,
         HEADER_LEN + head_len,
-        gso_size if is_cut else 0,
+        gso_size if is_gso else 0,
         HEADER_LEN + start,
-        TCP_CHECKSUM,
+        tcp.CHECKSUM_OFFSET,
     )
-    at = start + TCP_CHECKSUM
-    return header, ethernet, data[:at], partial.to_bytes(2, "big"), data[at + 2 :]
+    at = start + tcp.CHECKSUM_OFFSET
+    return header, ethernet, data[:at], partial.to_bytes(2, "big"), data[at + _CHECKSUM_LEN :]
 
 
 def complete_checksum(data: bytes, start: int, offset: int) -> bytes:
@@ -97,29 +95,25 @@ def complete_checksum(data: bytes, start: int, offset: int) -> bytes:
     ``start`` is where the sum begins, ``offset`` the field's place behind it.
     """
     at = start + offset
-    if not ipv4.HEADER_LEN <= start <= at <= len(data) - 2:
+    if not ipv4.HEADER_LEN <= start <= at <= len(data) - _CHECKSUM_LEN:
         return data
     # The computed value 0 goes out as all ones: in UDP, 0 means that there is none (RFC 768).
     value = checksum(data[start:]) or 0xFFFF
-    return b"".join((data[:at], value.to_bytes(2, "big"), data[at + 2 :]))
+    return b"".join((data[:at], value.to_bytes(2, "big"), data[at + _CHECKSUM_LEN :]))
 
 
 def cut_datagrams(data: bytes, size: int) -> list[bytes]:
     """The datagrams, of ``size`` bytes each, that a program has sent as one (UDP_SEGMENT)."""
-    start = (data[0] & 15) * 4
-    body = start + UDP_HEADER
-    if data[9] != UDP or len(data) <= body:
+    start = ipv4.header_length(data)
+    body = start + udp.HEADER_LEN
+    ports = ipv4.ports(data)
+    if ipv4.protocol(data) != udp.PROTO or ports is None or len(data) <= body:
         return [data]
-    src, dst = int.from_bytes(data[12:16], "big"), int.from_bytes(data[16:20], "big")
-    ident, frag = int.from_bytes(data[4:6], "big"), int.from_bytes(data[6:8], "big")
-    pieces = []
+    _, frag, _, _, src, dst = ipv4.fields(data)
+    packets = []
     for number, position in enumerate(range(body, len(data), size)):
-        payload = data[position : position + size]
-        length = UDP_HEADER + len(payload)
-        datagram = data[start : start + 4] + length.to_bytes(2, "big") + b"\0\0" + payload
-        value = checksum(datagram, pseudo_header_sum(src, dst, UDP, length)) or 0xFFFF
-        header = ipv4.with_total_length(
-            data[:start], start + length, (ident + number) & 0xFFFF, frag
-        )
-        pieces.append(header + datagram[:6] + value.to_bytes(2, "big") + payload)
-    return pieces
+        datagram = udp.build(src, dst, *ports, data[position : position + size])
+        ident = (ipv4.ident_of(data) + number) & 0xFFFF
+        header = ipv4.with_total_length(data[:start], start + len(datagram), ident, frag)
+        packets.append(header + datagram)
+    return packets

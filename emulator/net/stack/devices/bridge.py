@@ -220,7 +220,7 @@ class Bridge(Device):
                 return
             skb.data = packet.data
         if len(skb.data) > out.mtu and not skb.gso_size:
-            if skb.packet is not None and not skb.data[6] & 0x40:
+            if skb.packet is not None and not skb.packet.frag & ipv4.DF:
                 # br_nf_dev_queue_xmit: a packet reassembled for connection tracking is fragmented
                 # again.
                 for piece in ipv4.fragment(skb.data, out.mtu):

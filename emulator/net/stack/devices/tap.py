@@ -15,7 +15,7 @@ from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.packet import Drop, DropReason
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, Frame
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -57,13 +57,13 @@ class Tap(Device):
         try:
             for header, group in itertools.groupby(frames, operator.itemgetter(_HEADER)):
                 packets = [frame[HEADER_LEN:] for frame in group]
-                ethertype = header[12] << 8 | header[13]
+                dst, src, ethertype, _ = Frame.parse(header)
                 if ethertype != ETHERTYPE_IPV4:
                     joined = [(data, 0) for data in packets]
                 else:
                     joined = gso.coalesce(packets)
                 for data, gso_size in joined:
-                    skb = Skb(header[:6], header[6:12], ethertype, data, gso_size=gso_size)
+                    skb = Skb(dst, src, ethertype, data, gso_size=gso_size)
                     if kernel.tracer is not None and ethertype == ETHERTYPE_IPV4:
                         skb.trace = kernel.tracer.match(data)
                     self.receive(skb)

@@ -5,7 +5,6 @@ Source: drivers/net/vxlan/vxlan_core.c, net/ipv4/ipip.c.
 
 from __future__ import annotations
 
-import struct
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.base.errors import WireError
@@ -14,7 +13,7 @@ from podwire.emulator.net.stack.devices.base import Device
 from podwire.emulator.net.stack.devices.fdb import AGEING_S, Fdb
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import ethernet, ipip, ipv4, vxlan
+from podwire.emulator.net.wire import ethernet, ipip, ipv4, udp, vxlan
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
@@ -22,20 +21,14 @@ if TYPE_CHECKING:
 
 # udp_flow_src_port with no range given takes net.ipv4.ip_local_port_range.
 DEFAULT_SOURCE_PORTS: Final = (32768, 60999)
-_UDP_HEADER: Final = 8
 # How deep tunnels may be nested (XMIT_RECURSION_LIMIT of net/core/dev.h).
 MAX_NESTED: Final = 8
-_OUTER: Final = struct.Struct("!BBHHHBBHIIHHHH")
 
 
 def flow_hash(data: bytes) -> int:
-    """32 bits from addresses, protocol and ports of an IPv4 packet, the same on every run."""
+    """Hash the addresses, protocol and ports of a packet to 32 bits, deterministically."""
     value = 0x811C9DC5
-    header_len = (data[0] & 15) * 4
-    key = data[9:10] + data[12:20]
-    if data[9] in (6, 17) and not (data[6] & 0x1F or data[7]):
-        key += data[header_len : header_len + 4]
-    for byte in key:
+    for byte in ipv4.flow_key(data):
         value = (value ^ byte) * 0x01000193 & 0xFFFFFFFF
     return value
 
@@ -127,18 +120,14 @@ class Vxlan(Device):
         src = self.local or ns.source_address(entry.dst)
         if src is None:
             return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(entry.dst)}")
-        frame = skb.frame()
-        length = _UDP_HEADER + vxlan.HEADER_LEN + len(frame)
-        total = ipv4.HEADER_LEN + length
+        payload = self._header + skb.frame()
+        total = ipv4.HEADER_LEN + udp.HEADER_LEN + len(payload)
         if total > ipv4.MAX_LENGTH:
             return Drop(DropReason.TOO_BIG, f"{self.name}: outer packet of {total} bytes")
         self._ident = (self._ident + 1) & 0xFFFF
-        header = _OUTER.pack(
-            *(0x45, 0, total, self._ident, 0, self.ttl or ipv4.DEFAULT_TTL, 17, 0),
-            *(src, entry.dst, self._source_port(skb), self.port, length, 0),
-        )
-        head = ipv4.with_total_length(header[:20], total, self._ident, 0)
-        data = b"".join((head, header[20:], self._header, frame))
+        sport, ttl = self._source_port(skb), self.ttl or ipv4.DEFAULT_TTL
+        datagram = udp.build(src, entry.dst, sport, self.port, payload, with_checksum=False)
+        data = ipv4.build(src, entry.dst, udp.PROTO, datagram, ttl=ttl, ident=self._ident)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace
         if skb.trace is not None:
@@ -235,14 +224,15 @@ class Ipip(Device):
             inner = ipip.decapsulate(packet.data)
         except WireError as error:
             return Drop(DropReason.BAD_HEADER, str(error))
-        if packet.data[1] & 3 == ipip.CE:
-            if not inner[1] & 3:
+        if ipv4.tos_of(packet.data) & ipip.ECN_MASK == ipip.CE:
+            tos = ipv4.tos_of(inner)
+            if not tos & ipip.ECN_MASK:
                 detail = (
                     f"{self.name}: the outer header is marked CE, but the inner packet is not "
                     "ECN-capable"
                 )
                 return Drop(DropReason.BAD_HEADER, detail)
-            inner = ipv4.with_tos(inner, inner[1] | ipip.CE)
+            inner = ipv4.with_tos(inner, tos | ipip.CE)
         skb = Skb(b"", b"", ETHERTYPE_IPV4, inner, gso_size=packet.gso_size)
         skb.mark, skb.flow, skb.trace = packet.mark, packet.flow, packet.trace
         if skb.trace is not None:

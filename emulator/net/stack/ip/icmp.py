@@ -6,16 +6,15 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import IP_MAX
+from podwire.emulator.net.stack.ip.family import IPV4
 from podwire.emulator.net.stack.ip.fib import RouteType
-from podwire.emulator.net.stack.packet import ICMP, TCP, Drop, DropReason, Packet
+from podwire.emulator.net.stack.packet import ICMP, TCP, Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.wire import icmpv4, ipv4, tcp
 from podwire.emulator.net.wire.checksum import checksum
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
-# An error quotes what fits into this many bytes (RFC 1812 section 4.3.2.3).
-MAX_ERROR_LENGTH: Final = 576
 # All errors of a host: net.ipv4.icmp_msgs_per_sec and icmp_msgs_burst.
 GLOBAL_RATE: Final = 1000
 GLOBAL_BURST: Final = 50
@@ -25,13 +24,13 @@ PEER_BURST: Final = 6
 # Destinations remembered for the limit; beyond it the oldest is forgotten, which allows it one more
 # burst (inet_peer_threshold is larger).
 MAX_PEERS: Final = 1024
-# Destinations with a path MTU of their own (fnhe: 2048 x 5 in Linux) and how long it is used
+# Destinations with a cached path MTU (fnhe: 2048 x 5 in Linux) and how long it is used
 # (net.ipv4.route.mtu_expires).
 MAX_PATH_MTUS: Final = 2048
 PATH_MTU_EXPIRES_S: Final = 600.0
-MIN_PATH_MTU: Final = 552  # net.ipv4.route.min_pmtu
 # TOS of errors: the precedence "internetwork control" (RFC 1812 section 4.3.2.5).
 _ERROR_TOS: Final = 0xC0
+_TOS_MASK: Final = 0x1E  # IPTOS_TOS_MASK
 
 
 class TokenBucket:
@@ -68,7 +67,7 @@ class IcmpLayer:
     # -- in --------------------------------------------------------------------------------------
 
     def receive(self, packet: Packet) -> Drop | None:
-        """icmp_rcv."""
+        """Handle a received message (icmp_rcv)."""
         ns = self._ns
         data = packet.data
         start = packet.header_len
@@ -78,7 +77,7 @@ class IcmpLayer:
             return Drop(DropReason.BAD_CHECKSUM, "ICMP")
         kind = data[start]
         if kind == icmpv4.ECHO_REQUEST:
-            return self._answer(packet)
+            return self._reply(packet)
         if kind == icmpv4.ECHO_REPLY:
             if packet.trace is not None:
                 packet.trace.step(ns.name, "deliver", "ICMP echo reply", packet)
@@ -92,44 +91,38 @@ class IcmpLayer:
             return None
         return Drop(DropReason.UNKNOWN_PROTOCOL, f"ICMP type {kind}")
 
-    def _answer(self, packet: Packet) -> Drop | None:
-        """icmp_echo: the same message back, type 0."""
+    def _reply(self, packet: Packet) -> Drop | None:
+        """Reply to an echo request (icmp_echo)."""
         ns = self._ns
         if not ns.is_local(packet.dst):
             return Drop(DropReason.NOT_FOR_US, "echo to a broadcast (icmp_echo_ignore_broadcasts)")
         if packet.trace is not None:
             packet.trace.step(ns.name, "deliver", "ICMP echo request, reply sent", packet)
         data = packet.data
-        start = packet.header_len
-        value = (data[start + 2] << 8 | data[start + 3]) + 0x800
-        value = (value & 0xFFFF) + (value >> 16)
-        message = b"".join((b"\x00\x00", value.to_bytes(2, "big"), data[start + 4 :]))
+        message = icmpv4.echo_reply(data, packet.header_len)
         reply = ipv4.build(
-            *(packet.dst, packet.src, ICMP, message), ident=ns.next_ident(), tos=data[1] & 0x1E
+            *(packet.dst, packet.src, ICMP, message),
+            ident=ns.next_ident(),
+            tos=ipv4.tos_of(data) & _TOS_MASK,
         )
         if packet.trace is None:
             ns.output(reply)
         else:
-            answer = Packet(reply)
-            answer.trace = packet.trace
-            ns.ip.output_packet(answer)
+            response = Packet(reply)
+            response.trace = packet.trace
+            ns.ip.output_packet(response)
         return None
 
     def _note_path_mtu(self, packet: Packet) -> None:
-        data = packet.data
-        start = packet.header_len
-        inner = start + icmpv4.HEADER_LEN
-        if data[start] != icmpv4.UNREACHABLE or data[start + 1] != icmpv4.FRAG_NEEDED:
+        mtu = icmpv4.next_hop_mtu(packet.data, packet.header_len)
+        if mtu is None or (quoted := packet.quoted()) is None:
             return
-        if len(data) < inner + ipv4.HEADER_LEN:
-            return
-        mtu = data[start + 6] << 8 | data[start + 7]
-        dst = int.from_bytes(data[inner + 16 : inner + 20], "big")
+        dst = quoted.dst
         route = self._ns.route_output(dst)
         if route is None or route.type is not RouteType.UNICAST:
             return
         known = self.path_mtu(dst) or self._ns.devices[route.dev].mtu
-        mtu = max(mtu, MIN_PATH_MTU)
+        mtu = max(mtu, IPV4.min_path_mtu)
         if mtu >= known:
             return
         if len(self._path_mtus) >= MAX_PATH_MTUS:
@@ -156,11 +149,11 @@ class IcmpLayer:
 
     # -- out -------------------------------------------------------------------------------------
 
-    def send_error(self, packet: Packet, kind: int, code: int, mtu: int = 0) -> bool:
-        """icmp_send: send an error to the source of ``packet``; False if that is not allowed."""
+    def send_error(self, packet: Packet, reason: IcmpError, mtu: int = 0) -> bool:
+        """Send an error to the source of ``packet``; False if that is not allowed (icmp_send)."""
         ns = self._ns
         data = packet.data
-        if (data[6] & 0x1F) or data[7]:
+        if packet.frag & ipv4.OFFSET_MASK:
             return False
         src, dst = packet.src, packet.dst
         if dst == IP_MAX or dst >> 28 == 0xE or src >> 28 == 0xE or src in (0, IP_MAX):
@@ -171,28 +164,34 @@ class IcmpLayer:
         if packet.proto == ICMP and len(data) > packet.header_len:
             # RFC 1122 section 3.2.2: no error about an error.
             about = data[packet.header_len]
-            if about not in (icmpv4.ECHO_REQUEST, icmpv4.ECHO_REPLY, 13, 14, 15, 16, 17, 18):
+            if about not in icmpv4.QUERY_TYPES:
                 return False
-        if not self._allowed(src, kind, code):
+        if not self._allowed(src, reason):
             return False
         # An error about a packet to a local address comes from that address.
         source = dst if ns.is_local(dst) else ns.source_address(src)
         if source is None:
             return False
-        quoted = data[: MAX_ERROR_LENGTH - ipv4.HEADER_LEN - icmpv4.HEADER_LEN]
+        quoted = data[: IPV4.max_error_length - IPV4.header_len - icmpv4.HEADER_LEN]
+        kind, code = IPV4.icmp_errors[reason]
         message = icmpv4.error(kind, code, quoted, mtu=mtu).emit()
         error = Packet(
             ipv4.build(
-                source, src, ICMP, message, ident=ns.next_ident(), tos=data[1] & 0x1E | _ERROR_TOS
+                source,
+                src,
+                ICMP,
+                message,
+                ident=ns.next_ident(),
+                tos=ipv4.tos_of(data) & _TOS_MASK | _ERROR_TOS,
             )
         )
         error.trace = packet.trace
         ns.ip.output_packet(error)
         return True
 
-    def _allowed(self, to: int, kind: int, code: int) -> bool:
+    def _allowed(self, to: int, reason: IcmpError) -> bool:
         """icmp_ratelimit; path MTU discovery and the host's own packets are never limited."""
-        if kind == icmpv4.UNREACHABLE and code == icmpv4.FRAG_NEEDED:
+        if reason is IcmpError.TOO_BIG:
             return True
         if self._ns.is_local(to):
             return True
@@ -210,7 +209,7 @@ class IcmpLayer:
         """nf_send_reset: send a TCP RST as if from the destination (REJECT with tcp-reset)."""
         data = packet.data
         at = packet.header_len
-        if packet.proto != TCP or len(data) < at + tcp.HEADER_LEN or (data[6] & 0x1F) or data[7]:
+        if packet.proto != TCP or len(data) < at + tcp.HEADER_LEN or packet.frag & ipv4.OFFSET_MASK:
             return
         try:
             segment = tcp.Tcp.parse(data[at:], packet.src, packet.dst, verify=False)
@@ -224,8 +223,8 @@ class IcmpLayer:
             length = len(segment.payload)
             length += bool(segment.flags & tcp.SYN) + bool(segment.flags & tcp.FIN)
             seq, ack, flags = 0, (segment.seq + length) & 0xFFFFFFFF, tcp.RST | tcp.ACK
-        answer = tcp.Tcp(segment.dport, segment.sport, seq, ack, flags, 0)
-        body = answer.emit(packet.dst, packet.src)
+        response = tcp.Tcp(segment.dport, segment.sport, seq, ack, flags, 0)
+        body = response.emit(packet.dst, packet.src)
         reset = Packet(ipv4.build(packet.dst, packet.src, TCP, body, ident=0, frag=ipv4.DF))
         reset.trace = packet.trace
         self._ns.ip.output_packet(reset)

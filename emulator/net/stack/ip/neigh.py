@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, format_mac
-from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.records import NeighInfo, NeighState
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.stack.sysctl import GC_THRESH1, GC_THRESH2, GC_THRESH3, ROOT_ONLY
@@ -272,7 +272,7 @@ class NeighbourTable:
         if reason := entry.dev.broken_link(entry.ip):
             detail += f", {reason}"
         for packet in queue:
-            drop = Drop(DropReason.NEIGH_FAILED, detail, icmp=(3, 1))
+            drop = Drop(DropReason.NEIGH_FAILED, detail, icmp=IcmpError.HOST_UNREACHABLE)
             self._ns.discard(packet, drop)
 
     def _solicit(self, entry: Neighbour) -> None:

@@ -1,46 +1,74 @@
-"""The IPv4 layer of one namespace: receive, route, forward, deliver, send.
+"""The network layer of one namespace, independent of the IP version.
 
-Theory of operation (net/ipv4/ip_input.c, ip_forward.c, ip_output.c):
+The order of the stages is Linux's (net/ipv4/ip_input.c, ip_forward.c, ip_output.c):
 receive → PREROUTING → route → INPUT → deliver, or → forward → FORWARD → POSTROUTING → neighbour.
-send → route → OUTPUT → (route again if netfilter changed it) → POSTROUTING → neighbour.
-Every stage returns None or a Drop; ``NetNs.discard`` counts it and sends its ICMP error.
+send → route → OUTPUT → (route again if netfilter changed the packet) → POSTROUTING → neighbour.
+Every stage returns None or a Drop; ``NetNs.discard`` counts the drop and sends its ICMP error.
 """
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import BROADCAST_MAC, IP_MAX, format_ip
+from podwire.emulator.net.addr import format_ip, pack_ip
+from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.flow_cache.log import FlowOutput
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.ip.reassembly import Reassembler
-from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Drop, DropReason, Packet
+from podwire.emulator.net.stack.packet import TCP, UDP, Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import ipv4, vxlan
+from podwire.emulator.net.wire import udp, vxlan
+from podwire.emulator.net.wire.ipv4 import DF, FRAGMENT_MASK
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
+    from podwire.emulator.net.stack.ip.family import Family
     from podwire.emulator.net.stack.netns import NetNs
 
-IP_FORWARD: Final = "net.ipv4.ip_forward"
-_MULTICAST_FIRST: Final = 0xE0000000
-_MULTICAST_LAST: Final = 0xEFFFFFFF
-# Drops for routes that refuse packets: (reason, ICMP error when forwarding).
-REFUSALS: Final = {
+# Route types that reject packets: the drop reason, and the ICMP error when forwarding.
+REJECTING_ROUTES: Final = {
     RouteType.BLACKHOLE: (DropReason.BLACKHOLE, None),
-    RouteType.UNREACHABLE: (DropReason.UNREACHABLE, (3, 1)),
-    RouteType.PROHIBIT: (DropReason.PROHIBITED, (3, 13)),
+    RouteType.UNREACHABLE: (DropReason.UNREACHABLE, IcmpError.HOST_UNREACHABLE),
+    RouteType.PROHIBIT: (DropReason.PROHIBITED, IcmpError.ADMIN_PROHIBITED),
 }
 
 
-class Ipv4Path:
-    """Takes packets through the hooks and tables of its namespace."""
+class IpPath(ABC):
+    """Takes packets through the hooks and routing tables of a namespace."""
 
-    def __init__(self, ns: NetNs) -> None:
+    def __init__(self, ns: NetNs, family: Family) -> None:
         self._ns = ns
+        self.family = family
         self._reassembler = Reassembler(ns)
+
+    # -- specific to the IP version --------------------------------------------------------------
+
+    @abstractmethod
+    def _validate(self, data: bytes) -> bytes:
+        """Return a received packet without padding; raises WireError if it is invalid."""
+
+    @abstractmethod
+    def _route_input(self, dev: Device, packet: Packet) -> Drop | None:
+        """Handle martian and group addresses, and pass other packets to ``_route_unicast``."""
+
+    @abstractmethod
+    def _to_other_protocol(self, packet: Packet) -> Drop | None:
+        """Deliver a packet that is not TCP, UDP or ICMP."""
+
+    @abstractmethod
+    def _decrement_ttl(self, data: bytes) -> bytes:
+        """Return a packet with its TTL or hop limit reduced by one."""
+
+    @abstractmethod
+    def _fragment(self, data: bytes, mtu: int) -> list[bytes]:
+        """Split a packet into fragments of at most ``mtu`` bytes."""
+
+    @abstractmethod
+    def _group_mac(self, nexthop: int, route: Route) -> bytes | None:
+        """Return the MAC address for a broadcast or multicast next hop; None for unicast."""
 
     def hook(self, hook: Hook, packet: Packet, in_dev: str, out_dev: str) -> Drop | None:
         """Run a hook of netfilter, and add what it counted and tracked to the flow log."""
@@ -58,7 +86,7 @@ class Ipv4Path:
     # -- in --------------------------------------------------------------------------------------
 
     def receive(self, dev: Device, skb: Skb) -> None:
-        """ip_rcv: take the payload of a frame addressed to us."""
+        """Receive the payload of a frame addressed to this namespace (ip_rcv)."""
         ns = self._ns
         loop = skb.packet if dev.kind == "lo" else None
         if loop is not None:
@@ -70,17 +98,18 @@ class Ipv4Path:
         else:
             if not skb.gso_size:
                 try:
-                    skb.data = ipv4.validate(skb.data)
+                    skb.data = self._validate(skb.data)
                 except WireError as error:
                     bad = "checksum" in str(error)
                     reason = DropReason.BAD_CHECKSUM if bad else DropReason.BAD_HEADER
                     ns.count_drop(Drop(reason, str(error)), skb)
                     return
             packet = skb.as_packet(dev.name)
-            whole = self.defragment(packet)
-            if whole is None:
-                return
-            packet = whole
+            if packet.frag & FRAGMENT_MASK:
+                complete = self.defragment(packet)
+                if complete is None:
+                    return
+                packet = complete
             drop = self.hook(Hook.PREROUTING, packet, dev.name, "")
             if drop is not None:
                 ns.discard(packet, drop)
@@ -90,9 +119,8 @@ class Ipv4Path:
             ns.discard(packet, drop)
 
     def defragment(self, packet: Packet) -> Packet | None:
-        """nf_defrag: connection tracking sees whole packets only; None until one is complete."""
-        data = packet.data
-        if not (data[6] & 0x3F or data[7]) or not self._ns.netfilter.tracking:
+        """Reassemble for connection tracking (nf_defrag); None until the packet is complete."""
+        if not packet.frag & FRAGMENT_MASK or not self._ns.netfilter.tracking:
             return packet
         return self._reassembler.add(packet)
 
@@ -105,25 +133,10 @@ class Ipv4Path:
         if drop is not None:
             self._ns.discard(packet, drop)
 
-    def _route_input(self, dev: Device, packet: Packet) -> Drop | None:
-        """ip_route_input_slow: martians, then local, broadcast or forward."""
+    def _route_unicast(self, dev: Device, packet: Packet) -> Drop | None:
+        """Deliver or forward a received packet, as the routing tables decide."""
         ns = self._ns
         src, dst = packet.src, packet.dst
-        if _MULTICAST_FIRST <= src <= _MULTICAST_LAST or src == IP_MAX:
-            return Drop(DropReason.MARTIAN, f"martian source {format_ip(src)} from dev {dev.name}")
-        if dst == IP_MAX or (src == 0 and dst == 0):
-            return self._deliver(dev, packet)
-        loopback_allowed = ns.device_sysctl("route_localnet", dev.name)
-        if src >> 24 == 0 or (src >> 24 == 127 and not loopback_allowed):
-            return Drop(DropReason.MARTIAN, f"martian source {format_ip(src)} from dev {dev.name}")
-        if dst >> 24 == 0 or (dst >> 24 == 127 and not loopback_allowed):
-            return Drop(
-                DropReason.MARTIAN, f"martian destination {format_ip(dst)} from dev {dev.name}"
-            )
-        if _MULTICAST_FIRST <= dst <= _MULTICAST_LAST:
-            return Drop(
-                DropReason.NOT_FOR_US, f"multicast group {format_ip(dst)} has no local members"
-            )
         route = ns.local.lookup(dst) or ns.main.match(dst)
         drop = self._validate_source(dev, src)
         if drop is not None:
@@ -133,18 +146,17 @@ class Ipv4Path:
                 packet.trace.step(ns.name, "route", f"{format_ip(dst)} is {route.type}", packet)
             return self._deliver(dev, packet)
         if not ns.forwards(dev.name):
-            return Drop(
-                DropReason.NOT_FORWARDING,
-                f"{format_ip(dst)} is not a local address and ip_forward is 0",
-            )
+            sysctl = self.family.forwarding_sysctl.rpartition(".")[2]
+            detail = f"{format_ip(dst)} is not a local address and {sysctl} is 0"
+            return Drop(DropReason.NOT_FORWARDING, detail)
         if route is None:
-            return Drop(DropReason.NO_ROUTE, f"no route to {format_ip(dst)}", icmp=(3, 0))
+            return self._rejection(packet, None)
         if route.nexthops:
             route = route.path(ns.path_hash(packet))
         return self._forward(dev, packet, route)
 
     def _validate_source(self, dev: Device, src: int) -> Drop | None:
-        """fib_validate_source: our own address from outside, and reverse path filtering."""
+        """Reject local source addresses, and apply reverse path filtering (fib_validate_source)."""
         ns = self._ns
         back = ns.local.lookup(src)
         if back is not None and back.type is not RouteType.UNICAST:
@@ -163,13 +175,13 @@ class Ipv4Path:
     # -- local delivery --------------------------------------------------------------------------
 
     def _deliver(self, dev: Device, packet: Packet) -> Drop | None:
-        """ip_local_deliver: whole packets, INPUT, then the protocol."""
+        """Reassemble, run INPUT, and pass the packet to its protocol (ip_local_deliver)."""
         ns = self._ns
-        if packet.data[6] & 0x3F or packet.data[7]:
-            whole = self._reassembler.add(packet)
-            if whole is None:
+        if packet.frag & FRAGMENT_MASK:
+            complete = self._reassembler.add(packet)
+            if complete is None:
                 return None
-            packet = whole
+            packet = complete
         drop = self.hook(Hook.INPUT, packet, dev.name, "")
         if drop is not None:
             ns.discard(packet, drop)
@@ -193,38 +205,25 @@ class Ipv4Path:
             flow = packet.flow
             if flow is not None:
                 flow.outputs.append(FlowOutput("local", ns, packet.data, dev=dev.name))
-            refused: Drop | None = ns.delivery.deliver(packet)
-            return refused
-        if proto == ICMP:
+            rejected: Drop | None = ns.delivery.deliver(packet)
+            return rejected
+        if proto == self.family.icmp_proto:
             if packet.flow is not None:
                 packet.flow.outputs.append(FlowOutput("local", ns, packet.data, dev=dev.name))
             return ns.icmp.receive(packet)
-        if proto == IPIP:
-            # ip_tunnel_lookup: the tunnel whose addresses match most specifically.
-            fitting = [
-                (bool(tunnel.remote), bool(tunnel.local), -number, tunnel)
-                for number, tunnel in enumerate(ns.tunnels)
-                if tunnel.up
-                and tunnel.local in (0, packet.dst)
-                and tunnel.remote in (0, packet.src)
-            ]
-            if fitting:
-                return max(fitting)[3].receive_encapsulated(packet)
-            if ns.tunnels:
-                detail = f"no tunnel to {format_ip(packet.src)} is up"
-                return Drop(DropReason.UNKNOWN_PROTOCOL, detail, icmp=(3, 3))
-        return Drop(DropReason.UNKNOWN_PROTOCOL, f"protocol {proto} has no receiver", icmp=(3, 2))
+        return self._to_other_protocol(packet)
 
     def _to_vtep(self, packet: Packet) -> tuple[bool, Drop | None]:
-        """The kernel's socket of vxlan devices takes the datagram before any program's."""
+        """Offer a datagram to the vxlan devices, which have priority over programs' sockets."""
         ns = self._ns
         port = packet.dport
         if port not in ns.vtep_ports():
             return False, None
-        data = packet.data[packet.header_len + 8 :]
-        if len(data) < vxlan.HEADER_LEN or not data[0] & vxlan.FLAG_VNI:
+        data = packet.data[packet.header_len + udp.HEADER_LEN :]
+        try:
+            vni = vxlan.vni_of(data)
+        except WireError:
             return True, Drop(DropReason.BAD_HEADER, f"not VXLAN on port {port}")
-        vni = int.from_bytes(data[4:7], "big")
         vtep = ns.vteps.get((port, vni))
         if vtep is None:
             return True, Drop(DropReason.BAD_VNI, f"no vxlan device has vni {vni}, port {port}")
@@ -234,22 +233,25 @@ class Ipv4Path:
     # -- forwarding ------------------------------------------------------------------------------
 
     def _forward(self, dev: Device, packet: Packet, route: Route) -> Drop | None:
-        """ip_forward."""
+        """Forward a packet along a route (ip_forward)."""
         ns = self._ns
-        refusal = REFUSALS.get(route.type)
-        if refusal is not None:
-            return Drop(refusal[0], f"{route.type} {route.dst}", icmp=refusal[1])
+        if route.type in REJECTING_ROUTES:
+            return self._rejection(packet, route)
         if packet.trace is not None:
             packet.trace.step(ns.name, "route", ns.route_text(route, packet.dst), packet)
         if packet.ttl <= 1:
-            return Drop(DropReason.TTL_EXPIRED, f"ttl {packet.ttl} at {ns.name}", icmp=(11, 0))
+            return Drop(
+                DropReason.TTL_EXPIRED,
+                f"ttl {packet.ttl} at {ns.name}",
+                icmp=IcmpError.TTL_EXCEEDED,
+            )
         out = ns.devices[route.dev]
         mtu = route.mtu or out.mtu
         data = packet.data
-        if data[6] & 0x40 and self._too_big(packet, mtu):
+        if packet.frag & DF and self._too_big(packet, mtu):
             detail = f"{len(data)} bytes with DF, dev {out.name} has mtu {mtu}"
-            return Drop(DropReason.TOO_BIG, detail, icmp=(3, 4), mtu=mtu)
-        packet.replace(ipv4.decrement_ttl(data))
+            return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
+        packet.replace(self._decrement_ttl(data))
         drop = self.hook(Hook.FORWARD, packet, dev.name, out.name)
         if drop is not None:
             return drop
@@ -259,22 +261,19 @@ class Ipv4Path:
     def _too_big(packet: Packet, mtu: int) -> bool:
         if not packet.gso_size:
             return len(packet.data) > mtu
-        data, start = packet.data, packet.header_len
-        if packet.proto == IPIP:
-            start += (data[start] & 15) * 4
-        return start + (data[start + 12] >> 4) * 4 + packet.gso_size > mtu
+        return gso.segment_length(packet.data, packet.gso_size) > mtu
 
     def _finish(self, out: Device, packet: Packet, route: Route) -> Drop | None:
-        """ip_output: POSTROUTING, fragments, the neighbour."""
+        """Run POSTROUTING, fragment if necessary, and transmit (ip_output)."""
         drop = self.hook(Hook.POSTROUTING, packet, "", out.name)
         if drop is not None:
             return drop
         mtu = route.mtu or out.mtu
         if self._too_big(packet, mtu):
-            if packet.data[6] & 0x40:
+            if packet.frag & DF:
                 # Netfilter made it longer, or the MTU became smaller since the first check.
                 detail = f"{len(packet.data)} bytes with DF, dev {out.name} has mtu {mtu}"
-                return Drop(DropReason.TOO_BIG, detail, icmp=(3, 4), mtu=mtu)
+                return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
             return self._send_fragments(out, packet, route, mtu)
         if packet.flow is not None:
             packet.flow.limit_length(mtu, len(packet.data))
@@ -284,8 +283,8 @@ class Ipv4Path:
         if packet.flow is not None:
             packet.flow.cacheable = False
         drop: Drop | None = None
-        for piece in ipv4.fragment(packet.data, mtu):
-            part = Packet(piece, in_dev=packet.in_dev)
+        for fragment in self._fragment(packet.data, mtu):
+            part = Packet(fragment, in_dev=packet.in_dev)
             part.mark, part.trace = packet.mark, packet.trace
             drop = self._to_neighbour(out, part, route) or drop
         return drop
@@ -294,14 +293,10 @@ class Ipv4Path:
         nexthop = route.gateway if route.gateway is not None else packet.dst
         if not out.arp:
             # Tunnels without Ethernet expect the nexthop in place of the MAC address.
-            far = b"" if out.ethernet else nexthop.to_bytes(4, "big")
-            out.transmit(Skb.of(packet, far if not out.ethernet else out.mac, out.mac))
+            out.transmit(Skb.of(packet, out.mac if out.ethernet else pack_ip(nexthop), out.mac))
             return None
-        if route.type is RouteType.BROADCAST or nexthop == IP_MAX:
-            out.transmit(Skb.of(packet, BROADCAST_MAC, out.mac))
-            return None
-        if _MULTICAST_FIRST <= nexthop <= _MULTICAST_LAST:
-            group = b"\x01\x00\x5e" + (nexthop & 0x7FFFFF).to_bytes(3, "big")
+        group = self._group_mac(nexthop, route)
+        if group is not None:
             out.transmit(Skb.of(packet, group, out.mac))
             return None
         # The device itself counts what it drops.
@@ -311,24 +306,24 @@ class Ipv4Path:
     # -- out -------------------------------------------------------------------------------------
 
     def output_packet(self, packet: Packet) -> Drop | None:
-        """Send a packet made in this namespace; a Drop is for the sender and already counted."""
+        """Send a locally generated packet; a returned Drop has already been counted."""
         ns = self._ns
         route = self._route_output(packet)
-        drop = self._refused(packet, route)
+        drop = self._rejection(packet, route)
         if drop is not None:
-            return self._fail(packet, drop, owed=False)
+            return self._fail(packet, drop, send_icmp=False)
         assert route is not None
         out = self._out_device(route)
         before = (packet.src, packet.dst, packet.mark)
         drop = self.hook(Hook.OUTPUT, packet, "", out.name)
         if drop is not None:
-            return self._fail(packet, drop, owed=True)
+            return self._fail(packet, drop, send_icmp=True)
         if (packet.src, packet.dst, packet.mark) != before:
             # ip_route_me_harder: destination NAT may change the route.
             route = self._route_output(packet)
-            drop = self._refused(packet, route)
+            drop = self._rejection(packet, route)
             if drop is not None:
-                return self._fail(packet, drop, owed=False)
+                return self._fail(packet, drop, send_icmp=False)
             assert route is not None
             out = self._out_device(route)
         if packet.trace is not None:
@@ -336,12 +331,12 @@ class Ipv4Path:
         if route.type is RouteType.LOCAL:
             return self._loop_back(out, packet)
         mtu = min(route.mtu or out.mtu, ns.path_mtu(packet.dst) or out.mtu)
-        if packet.data[6] & 0x40 and self._too_big(packet, mtu):
+        if packet.frag & DF and self._too_big(packet, mtu):
             detail = f"{len(packet.data)} bytes with DF, the route has mtu {mtu}"
-            drop = Drop(DropReason.TOO_BIG, detail, icmp=(3, 4), mtu=mtu)
-            return self._fail(packet, drop, owed=False)
+            drop = Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
+            return self._fail(packet, drop, send_icmp=False)
         drop = self._finish(out, packet, route)
-        return self._fail(packet, drop, owed=True) if drop is not None else None
+        return self._fail(packet, drop, send_icmp=True) if drop is not None else None
 
     def _route_output(self, packet: Packet) -> Route | None:
         ns = self._ns
@@ -351,23 +346,25 @@ class Ipv4Path:
         ns = self._ns
         return ns.lo if route.type is RouteType.LOCAL else ns.devices[route.dev]
 
-    def _refused(self, packet: Packet, route: Route | None) -> Drop | None:
+    def _rejection(self, packet: Packet, route: Route | None) -> Drop | None:
         if route is None:
-            return Drop(DropReason.NO_ROUTE, f"no route to {format_ip(packet.dst)}", icmp=(3, 0))
-        refusal = REFUSALS.get(route.type)
-        if refusal is not None:
-            return Drop(refusal[0], f"{route.type} {route.dst}", icmp=refusal[1])
+            return Drop(
+                DropReason.NO_ROUTE, f"no route to {format_ip(packet.dst)}", icmp=IcmpError.NO_ROUTE
+            )
+        rejection = REJECTING_ROUTES.get(route.type)
+        if rejection is not None:
+            return Drop(rejection[0], f"{route.type} {route.dst}", icmp=rejection[1])
         return None
 
-    def _fail(self, packet: Packet, drop: Drop, *, owed: bool) -> Drop:
-        """Count a drop that the sender sees as an error; ``owed``: it gets the ICMP error too."""
-        self._ns.discard(packet, drop if owed else drop._replace(icmp=None))
+    def _fail(self, packet: Packet, drop: Drop, *, send_icmp: bool) -> Drop:
+        """Count a drop that is returned to the local sender, and optionally send its ICMP error."""
+        self._ns.discard(packet, drop if send_icmp else drop._replace(icmp=None))
         return drop
 
     def _loop_back(self, lo: Device, packet: Packet) -> Drop | None:
         drop = self.hook(Hook.POSTROUTING, packet, "", lo.name)
         if drop is not None:
-            return self._fail(packet, drop, owed=True)
+            return self._fail(packet, drop, send_icmp=True)
         skb = Skb.of(packet, lo.mac, lo.mac)
         skb.packet = packet
         return lo.transmit(skb)

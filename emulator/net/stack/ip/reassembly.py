@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError, Packet
 from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
@@ -16,22 +16,22 @@ TIMEOUT_S: Final = 30.0  # net.ipv4.ipfrag_time
 # Bytes of fragments a namespace keeps (net.ipv4.ipfrag_high_thresh), each with the memory it takes
 # beside its payload, as the kernel counts the whole buffer.
 HIGH_THRESHOLD = 4 * 1024 * 1024
-PIECE_OVERHEAD: Final = 512
-# Fragments of one packet: 65,535 bytes in pieces of 8 would be thousands, which no real sender
+FRAGMENT_OVERHEAD: Final = 512
+# Fragments of one packet: 65,535 bytes in units of 8 would be thousands, which no real sender
 # makes.
-MAX_PIECES: Final = 128
+MAX_FRAGMENTS: Final = 128
 
 
 class _Queue:
     """The fragments of one packet by offset."""
 
-    __slots__ = ("first", "pieces", "reach", "size", "timer", "total")
+    __slots__ = ("first", "fragments", "reach", "size", "timer", "total")
 
     def __init__(self, timer: Timer) -> None:
-        self.pieces: dict[int, bytes] = {}
+        self.fragments: dict[int, bytes] = {}
         self.first: Packet | None = None
         self.total: int | None = None
-        self.reach = 0  # the end of the furthest piece
+        self.reach = 0  # the end of the furthest fragment
         self.size = 0
         self.timer = timer
 
@@ -48,18 +48,18 @@ class Reassembler:
         self._size = 0
 
     def add(self, packet: Packet) -> Packet | None:
-        """Take a fragment; returns the whole packet once it is complete."""
+        """Add a fragment; return the reassembled packet once it is complete."""
         if packet.flow is not None:
             packet.flow.cacheable = False
             packet.flow = None
         data = packet.data
-        key = (packet.src, packet.dst, data[4] << 8 | data[5], packet.proto)
+        key = (packet.src, packet.dst, ipv4.ident_of(data), packet.proto)
         queue = self._queues.get(key)
         if queue is None:
             kernel = self._ns.kernel
             timer = kernel.timers.at(kernel.clock() + TIMEOUT_S, lambda: self._expire(key))
             queue = self._queues[key] = _Queue(timer)
-        frag = data[6] << 8 | data[7]
+        frag = packet.frag
         offset = (frag & ipv4.OFFSET_MASK) * 8
         payload = data[packet.header_len :]
         more = frag & ipv4.MF
@@ -82,17 +82,17 @@ class Reassembler:
             queue.total = end
         if offset == 0:
             queue.first = packet
-        if queue.pieces.get(offset) is None:
-            queue.pieces[offset] = payload
+        if queue.fragments.get(offset) is None:
+            queue.fragments[offset] = payload
             queue.size += len(payload)
-            self._size += len(payload) + PIECE_OVERHEAD
+            self._size += len(payload) + FRAGMENT_OVERHEAD
         if queue.total is not None and queue.size == queue.total and queue.first is not None:
             if queue.first.header_len + queue.total > ipv4.MAX_LENGTH:
                 self._discard(key, packet, "fragments of more than 65,535 bytes")
                 return None
             return self._finish(key, queue)
-        if len(queue.pieces) > MAX_PIECES:
-            self._discard(key, packet, f"more than {MAX_PIECES} fragments")
+        if len(queue.fragments) > MAX_FRAGMENTS:
+            self._discard(key, packet, f"more than {MAX_FRAGMENTS} fragments")
             return None
         while self._size > HIGH_THRESHOLD:
             oldest = next(iter(self._queues))
@@ -104,28 +104,31 @@ class Reassembler:
     @staticmethod
     def _overlaps(queue: _Queue, offset: int, end: int) -> bool:
         return any(
-            start < end and offset < start + len(piece)
-            for start, piece in queue.pieces.items()
-            if not (start == offset and start + len(piece) == end)
+            start < end and offset < start + len(fragment)
+            for start, fragment in queue.fragments.items()
+            if not (start == offset and start + len(fragment) == end)
         )
 
     def _finish(self, key: _Key, queue: _Queue) -> Packet:
         self._forget(key)
         first = queue.first
         assert first is not None
-        body = b"".join([queue.pieces[offset] for offset in sorted(queue.pieces)])
+        body = b"".join([queue.fragments[offset] for offset in sorted(queue.fragments)])
         header = first.data[: first.header_len]
-        ident = header[4] << 8 | header[5]
-        df = (header[6] << 8) & ipv4.DF
+        ident = ipv4.ident_of(header)
+        df = first.frag & ipv4.DF
         total = len(header) + len(body)
-        whole = Packet(ipv4.with_total_length(header, total, ident, df) + body, in_dev=first.in_dev)
-        whole.mark, whole.trace, whole.physdev_in = first.mark, first.trace, first.physdev_in
-        return whole
+        complete = Packet(
+            ipv4.with_total_length(header, total, ident, df) + body, in_dev=first.in_dev
+        )
+        complete.mark, complete.trace = first.mark, first.trace
+        complete.physdev_in = first.physdev_in
+        return complete
 
     def _forget(self, key: _Key) -> None:
         queue = self._queues.pop(key)
         queue.timer.cancel()
-        self._size -= queue.size + PIECE_OVERHEAD * len(queue.pieces)
+        self._size -= queue.size + FRAGMENT_OVERHEAD * len(queue.fragments)
 
     def _discard(self, key: _Key, packet: Packet, why: str) -> None:
         self._forget(key)
@@ -141,5 +144,5 @@ class Reassembler:
             self._ns.count_drop(Drop(DropReason.REASSEMBLY_TIMEOUT, detail), None)
         else:
             # RFC 792: the ICMP error quotes the first fragment, so there is none without it.
-            owed = (11, 1) if self._ns.is_local(key[1]) else None
-            self._ns.discard(queue.first, Drop(DropReason.REASSEMBLY_TIMEOUT, detail, icmp=owed))
+            error = IcmpError.REASSEMBLY_TIMEOUT if self._ns.is_local(key[1]) else None
+            self._ns.discard(queue.first, Drop(DropReason.REASSEMBLY_TIMEOUT, detail, icmp=error))

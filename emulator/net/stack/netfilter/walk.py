@@ -18,6 +18,7 @@ from podwire.emulator.net.stack.netfilter.extension import (
 from podwire.emulator.net.stack.netfilter.matches.fields import device_matches
 from podwire.emulator.net.stack.netfilter.matches.transport import TcpMatch, UdpMatch
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
+from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -286,9 +287,7 @@ def _header_tests(spec: RuleSpec) -> list[Predicate]:
         tests.append(_out_test(spec.out_dev, spec.out_inverted))
     if spec.fragment:
         wanted = spec.fragment > 0
-        tests.append(
-            lambda packet, _in, _out: bool(packet.data[6] & 0x1F or packet.data[7]) is wanted
-        )
+        tests.append(lambda packet, _in, _out: bool(packet.frag & ipv4.OFFSET_MASK) is wanted)
     return tests
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import errno
-import struct
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
 from podwire.emulator.net.stack.sock.udp import raise_drop, unreachable_error
+from podwire.emulator.net.wire import icmpv4, ipv4
 from podwire.emulator.net.wire.checksum import checksum
 
 if TYPE_CHECKING:
@@ -18,9 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
 
-ICMP_PROTO: Final = 1
-ECHO_REPLY, ECHO_REQUEST = 0, 8
-# Unread answers; ping reads at once, so only a stuck program gets this far.
+# Unread replies; ping reads immediately, so only a stuck program gets this far.
 MAX_QUEUED: Final = 1024
 MAX_PAYLOAD: Final = 65535 - 20 - 8
 
@@ -137,42 +135,37 @@ class PingSockets:
         source = sock.source or self._ns.source_address(dst)
         if source is None:
             raise unreachable_error(self._ns, dst)
-        message = struct.pack("!BBHHH", ECHO_REQUEST, 0, 0, sock.ident, seq & 0xFFFF) + data
-        message = message[:2] + checksum(message).to_bytes(2, "big") + message[4:]
-        total = 20 + len(message)
+        message = icmpv4.echo_request(sock.ident, seq & 0xFFFF, data).emit()
+        total = ipv4.HEADER_LEN + len(message)
         mtu = self._ns.route_mtu(dst)
         fits = total <= mtu
         if not fits and not split:
             raise PacketTooLongError(mtu)
         self._packet_ident = (self._packet_ident + 1) & 0xFFFF
-        frag = 0x4000 if dont_fragment and fits else 0
-        header = struct.pack(
-            *("!BBHHHBBHII", 0x45, 0, total, self._packet_ident, frag),
-            *(ttl, ICMP_PROTO, 0, source, dst),
+        frag = ipv4.DF if dont_fragment and fits else 0
+        packet = ipv4.build(
+            source, dst, ipv4.ICMP, message, ttl=ttl, ident=self._packet_ident, frag=frag
         )
-        header = header[:10] + checksum(header).to_bytes(2, "big") + header[12:]
-        raise_drop(self._ns.output(header + message))
+        raise_drop(self._ns.output(packet))
 
     def echo_reply(self, packet: Packet) -> None:
-        """An echo reply arrived for this namespace."""
-        data, offset = packet.data, packet.header_len
-        end = int.from_bytes(data[2:4], "big")
-        if end > len(data) or end - offset < 8 or checksum(data[offset:end]):
+        """Deliver an echo reply to the socket with its identifier."""
+        data, at = packet.data, packet.header_len
+        size = len(data) - at
+        if size < icmpv4.HEADER_LEN or checksum(data[at:]):
             return
-        kind, code, _, ident, seq = struct.unpack_from("!BBHHH", data, offset)
-        sock = self._sockets.get(ident)
-        if sock is not None and kind == ECHO_REPLY:
-            body = data[offset + 8 : end]
-            sock.put(EchoAnswer(kind, code, packet.src, packet.ttl, seq, end - offset, body))
+        kind, code = icmpv4.type_and_code(data, at)
+        sock = self._sockets.get(icmpv4.ident_of(data, at))
+        if sock is not None and kind == icmpv4.ECHO_REPLY:
+            seq, body = icmpv4.seq_of(data, at), data[at + icmpv4.HEADER_LEN :]
+            sock.put(EchoAnswer(kind, code, packet.src, packet.ttl, seq, size, body))
 
     def icmp_error(
-        self, packet: Packet, icmp_type: int, code: int, mtu: int, quoted: bytes
+        self, packet: Packet, icmp_type: int, code: int, mtu: int, quoted: Packet
     ) -> None:
-        """An ICMP error quotes an echo request of ours (``quoted``: its ICMP header and on)."""
-        if len(quoted) < 8 or quoted[0] != ECHO_REQUEST:
-            return
-        ident, seq = struct.unpack_from("!HH", quoted, 4)
-        sock = self._sockets.get(ident)
-        if sock is not None:
-            size = len(packet.data) - packet.header_len
+        """Deliver an ICMP error to the socket whose echo request it quotes."""
+        data, at = quoted.data, quoted.header_len
+        sock = self._sockets.get(icmpv4.ident_of(data, at))
+        if sock is not None and data[at] == icmpv4.ECHO_REQUEST:
+            seq, size = icmpv4.seq_of(data, at), packet.payload_len
             sock.put(EchoAnswer(icmp_type, code, packet.src, packet.ttl, seq, size, b"", mtu))

@@ -14,13 +14,15 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.hooks import LocalDelivery
-from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import pick_port
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
+from podwire.emulator.net.wire import icmpv4, tcp
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
 from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet, parse_segment
 
@@ -226,8 +228,7 @@ class SocketTable(LocalDelivery):
         key = (packet.dst, packet.dport, packet.src, packet.sport)
         if key in self._connections:
             return True
-        flags = packet.data[packet.header_len + 13 : packet.header_len + 14]
-        is_first = bool(flags) and flags[0] & (SYN | ACK | RST) == SYN
+        is_first = tcp.flags_of(packet.data, packet.header_len) & (SYN | ACK | RST) == SYN
         return is_first and self._listener_of(key) is not None
 
     def _listener_of(self, key: Key) -> TcpListener | None:
@@ -289,34 +290,25 @@ class SocketTable(LocalDelivery):
         self._poke()
 
     def icmp_error(self, packet: Packet) -> None:
-        """An ICMP error arrived; its payload quotes the start of a packet some socket sent."""
-        data, offset = packet.data, packet.header_len
-        if len(data) < offset + 8 + 20 + 8:
+        """Deliver an ICMP error to the socket whose packet it quotes."""
+        quoted = packet.quoted()
+        if quoted is None or quoted.payload_len < 8:
             return
-        icmp_type, code = data[offset], data[offset + 1]
-        mtu = int.from_bytes(data[offset + 6 : offset + 8], "big") if code == 4 else 0
-        if icmp_type != 3:
-            mtu = 0
-        inner = data[offset + 8 :]
-        inner_len = (inner[0] & 15) * 4
-        if inner_len < 20 or len(inner) < inner_len + 8:
-            return
-        src = int.from_bytes(inner[12:16], "big")
-        dst = int.from_bytes(inner[16:20], "big")
-        sport = int.from_bytes(inner[inner_len : inner_len + 2], "big")
-        dport = int.from_bytes(inner[inner_len + 2 : inner_len + 4], "big")
-        match inner[9]:
+        icmp_type, code = icmpv4.type_and_code(packet.data, packet.header_len)
+        mtu = icmpv4.next_hop_mtu(packet.data, packet.header_len) or 0
+        src, dst, sport, dport = quoted.src, quoted.dst, quoted.sport, quoted.dport
+        match quoted.proto:
             case 6:
                 connection = self._connections.get((src, sport, dst, dport))
                 if connection is not None:
-                    seq = int.from_bytes(inner[inner_len + 4 : inner_len + 8], "big")
+                    seq = tcp.seq_of(quoted.data, quoted.header_len)
                     connection.receive_icmp(icmp_type, code, mtu, seq)
                     self._touch(connection)
             case 17:
                 local, remote = Endpoint(src, sport), Endpoint(dst, dport)
                 self._udp.icmp_error(IcmpReport(icmp_type, code, packet.src, local, remote, mtu))
             case 1:
-                self._ping.icmp_error(packet, icmp_type, code, mtu, inner[inner_len:])
+                self._ping.icmp_error(packet, icmp_type, code, mtu, quoted)
 
     def icmp_echo_reply(self, packet: Packet) -> None:
         """An ICMP echo reply arrived."""
@@ -393,8 +385,8 @@ class SocketTable(LocalDelivery):
         self._arm(connection)
 
     def _dropped(self, connection: TcpConnection, segment: Segment, drop: Drop) -> None:
-        """This host refused a segment: handled like a router's ICMP error."""
-        icmp_type, code = drop.icmp or (3, 4)
+        """Handle a segment that this host dropped like an ICMP error from a router."""
+        icmp_type, code = IPV4.icmp_errors[drop.icmp or IcmpError.TOO_BIG]
         connection.receive_icmp(icmp_type, code, drop.mtu, segment.seq)
 
     def _arm(self, connection: TcpConnection) -> None:

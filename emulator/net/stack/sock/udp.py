@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import errno
-import struct
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.sock.ports import pick_port
 from podwire.emulator.net.stack.sock.tcp import Endpoint, icmp_errno
-from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire import ipv4, udp
 
 if TYPE_CHECKING:
     import random
@@ -19,7 +18,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
 
-UDP_PROTO: Final = 17
 MAX_PAYLOAD: Final = 65535 - 20 - 8
 # net.core.rmem_default; Linux counts each datagram's overhead too, here it is a constant.
 RECEIVE_BUFFER: Final = 212992
@@ -212,22 +210,21 @@ class UdpSockets:
     def deliver(self, packet: Packet) -> Drop | None:
         """Take a UDP packet for this namespace."""
         data, offset = packet.data, packet.header_len
-        end = int.from_bytes(data[2:4], "big")
-        if end > len(data) or end - offset < 8:
-            return Drop(DropReason.BAD_HEADER, "short UDP header")
-        length = int.from_bytes(data[offset + 4 : offset + 6], "big")
-        if not 8 <= length <= end - offset:
-            return Drop(DropReason.BAD_HEADER, "bad UDP length")
-        stop = offset + length
-        if (data[offset + 6] or data[offset + 7]) and checksum(
-            data[offset:stop], pseudo_header_sum(packet.src, packet.dst, UDP_PROTO, length)
-        ):
+        length = udp.length_of(data, offset)
+        if not length:
+            is_short = packet.payload_len < udp.HEADER_LEN
+            return Drop(DropReason.BAD_HEADER, "short UDP header" if is_short else "bad UDP length")
+        if udp.is_corrupt(data, offset, length, packet.src, packet.dst):
             return Drop(DropReason.BAD_CHECKSUM, "UDP")
         source = Endpoint(packet.src, packet.sport)
         sock = self.find(Endpoint(packet.dst, packet.dport), source)
         if sock is None:
-            return Drop(DropReason.NO_SOCKET, f"udp port {packet.dport}", icmp=(3, 3))
-        if not sock.put(Datagram(data[offset + 8 : stop], source, packet.ttl)):
+            return Drop(
+                DropReason.NO_SOCKET, f"udp port {packet.dport}", icmp=IcmpError.PORT_UNREACHABLE
+            )
+        if not sock.put(
+            Datagram(data[offset + udp.HEADER_LEN : offset + length], source, packet.ttl)
+        ):
             return Drop(DropReason.SOCKET_BUFFER_FULL, f"udp port {packet.dport}")
         return None
 
@@ -252,26 +249,13 @@ class UdpSockets:
         src = local.ip or self._ns.source_address(remote.ip)
         if src is None:
             raise unreachable_error(self._ns, remote.ip)
-        length = 8 + len(data)
-        words = local.port + remote.port + length
-        pseudo = pseudo_header_sum(src, remote.ip, UDP_PROTO, length)
-        # RFC 768: a computed zero goes out as all ones.
-        udp_checksum = checksum(data, pseudo + words) or 0xFFFF
-        total = 20 + length
+        datagram = udp.build(src, remote.ip, local.port, remote.port, data)
+        total = ipv4.HEADER_LEN + len(datagram)
         # DF as with IP_PMTUDISC_WANT: set where the datagram fits, else it is fragmented here.
-        frag = 0x4000 if total <= self._ns.route_mtu(remote.ip) else 0
+        frag = ipv4.DF if total <= self._ns.route_mtu(remote.ip) else 0
         self._ident = (self._ident + 1) & 0xFFFF
-        header = struct.pack(
-            "!BBHHHBBHII", 0x45, 0, total, self._ident, frag, ttl, UDP_PROTO, 0, src, remote.ip
-        )
-        packet = b"".join(
-            (
-                header[:10],
-                checksum(header).to_bytes(2, "big"),
-                header[12:],
-                struct.pack("!HHHH", local.port, remote.port, length, udp_checksum),
-                data,
-            )
+        packet = ipv4.build(
+            src, remote.ip, udp.PROTO, datagram, ttl=ttl, ident=self._ident, frag=frag
         )
         raise_drop(self._ns.output(packet))
 

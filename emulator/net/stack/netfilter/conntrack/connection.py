@@ -1,4 +1,4 @@
-"""One tracked connection, and what a single packet says about the connection it belongs to."""
+"""One tracked connection, and the classification of single packets for connection tracking."""
 
 from __future__ import annotations
 
@@ -15,11 +15,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     TcpState,
 )
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
-from podwire.emulator.net.wire.rewrite import (
-    ICMP_ERROR_TYPES,
-    ICMP_QUERY_REPLY,
-    ICMP_REPLY_QUERY,
-)
+from podwire.emulator.net.wire import icmpv4, tcp, udp
 
 GENERIC_TIMEOUT_S: Final = 600.0
 UDP_STREAM_TIMEOUT_S: Final = 120.0
@@ -44,7 +40,7 @@ class Tuple(NamedTuple):
         """Return the tuple of a reply."""
         if self.proto == ICMP:
             kind = self.dport >> 8
-            kind = ICMP_QUERY_REPLY.get(kind, ICMP_REPLY_QUERY.get(kind, kind))
+            kind = icmpv4.QUERY_REPLY.get(kind, icmpv4.REPLY_QUERY.get(kind, kind))
             return Tuple(ICMP, self.dst, self.src, self.sport, kind << 8 | self.dport & 0xFF)
         return Tuple(self.proto, self.dst, self.src, self.dport, self.sport)
 
@@ -150,13 +146,12 @@ def is_sound(packet: Packet) -> bool:
     Checksums are the stack's to verify.
     """
     data, at = packet.data, packet.header_len
-    length = len(data) - at
     if packet.proto == TCP:
-        if length < 20 or not 20 <= (data[at + 12] >> 4) * 4 <= length:
+        if not tcp.HEADER_LEN <= tcp.header_length(data, at) <= len(data) - at:
             return False
-        return data[at + 13] & ~PSH & 0x3F in VALID_FLAGS
+        return tcp.flags_of(data, at) & ~PSH & 0x3F in VALID_FLAGS
     if packet.proto == UDP:
-        return length >= 8 and 8 <= int.from_bytes(data[at + 4 : at + 6], "big") <= length
+        return udp.length_of(data, at) != 0
     return True
 
 
@@ -167,26 +162,18 @@ def tuple_of(packet: Packet) -> Tuple | None:
         return Tuple(proto, packet.src, packet.dst, packet.sport, packet.dport)
     if proto == ICMP:
         data, at = packet.data, packet.header_len
-        if len(data) < at + 8:
+        if len(data) < at + icmpv4.HEADER_LEN or data[at] not in icmpv4.QUERY_TYPES:
             return None
-        kind = data[at]
-        if kind not in ICMP_QUERY_REPLY and kind not in ICMP_REPLY_QUERY:
-            return None
-        ident = int.from_bytes(data[at + 4 : at + 6], "big")
-        return Tuple(ICMP, packet.src, packet.dst, ident, kind << 8 | data[at + 1])
+        kind, code = icmpv4.type_and_code(data, at)
+        return Tuple(ICMP, packet.src, packet.dst, icmpv4.ident_of(data, at), kind << 8 | code)
     return Tuple(proto, packet.src, packet.dst, 0, 0)
 
 
 def quoted_tuple(packet: Packet) -> Tuple | None:
     """Return the tuple of the packet an ICMP error quotes; None if too little of it is there."""
-    inner = packet.data[packet.header_len + 8 :]
-    if len(inner) < 20 or inner[0] >> 4 != 4:
-        return None
-    size = (inner[0] & 15) * 4
-    # Ports are in the first four bytes; tuple_of asks for more where it needs more.
-    if size < 20 or len(inner) < size + 4:
-        return None
-    return tuple_of(Packet(inner))
+    quoted = packet.quoted()
+    # Ports are in the first four bytes; tuple_of checks for more where it needs more.
+    return tuple_of(quoted) if quoted is not None and quoted.payload_len >= 4 else None
 
 
 def is_icmp_error(packet: Packet) -> bool:
@@ -194,14 +181,14 @@ def is_icmp_error(packet: Packet) -> bool:
     return (
         packet.proto == ICMP
         and len(packet.data) > packet.header_len
-        and packet.data[packet.header_len] in ICMP_ERROR_TYPES
+        and packet.data[packet.header_len] in icmpv4.ERROR_TYPES
     )
 
 
 def is_plain(packet: Packet) -> bool:
     """True unless the packet may change its connection: SYN, FIN, RST or an ICMP error."""
     if packet.proto == TCP:
-        return not tcp_flags(packet) & (SYN | FIN | RST)
+        return not tcp.flags_of(packet.data, packet.header_len) & (SYN | FIN | RST)
     return not is_icmp_error(packet)
 
 
@@ -219,22 +206,9 @@ def ct_state(packet: Packet) -> int:
     return CT_NEW
 
 
-def tcp_flags(packet: Packet) -> int:
-    """Return the flags byte of a TCP segment; 0 if it is cut off before."""
-    at = packet.header_len + 13
-    return packet.data[at] if len(packet.data) > at else 0
-
-
 def segment_end(packet: Packet) -> int:
     """Return the sequence number after a segment."""
     data, at = packet.data, packet.header_len
-    flags = data[at + 13]
-    body = len(data) - at - (data[at + 12] >> 4) * 4
-    start = int.from_bytes(data[at + 4 : at + 8], "big")
-    return start + body + bool(flags & SYN) + (flags & FIN) & 0xFFFFFFFF
-
-
-def acknowledged(packet: Packet) -> int:
-    """Return the acknowledgment number of a segment."""
-    at = packet.header_len + 8
-    return int.from_bytes(packet.data[at : at + 4], "big")
+    flags = tcp.flags_of(data, at)
+    length = len(data) - at - tcp.header_length(data, at)
+    return tcp.seq_of(data, at) + length + bool(flags & SYN) + (flags & FIN) & 0xFFFFFFFF

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import format_ip, join_host_port
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     DST_NAT,
     DST_NAT_DONE,
@@ -24,12 +24,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     is_icmp_error,
 )
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason, Packet
-from podwire.emulator.net.wire.rewrite import (
-    ICMP_QUERY_REPLY,
-    ICMP_REPLY_QUERY,
-    rewrite_bytes,
-    rewrite_icmp_error_payload,
-)
+from podwire.emulator.net.wire import icmpv4, ipv4
+from podwire.emulator.net.wire.rewrite import rewrite_bytes, rewrite_icmp_error_payload
 
 if TYPE_CHECKING:
     import random
@@ -39,7 +35,6 @@ if TYPE_CHECKING:
 # Ports tried before giving up a round; each further round halves it (NF_NAT_MAX_ATTEMPTS).
 MAX_ATTEMPTS: Final = 128
 MIN_ATTEMPTS: Final = 16
-ICMP_REDIRECT: Final = 5
 
 
 class NatRange(NamedTuple):
@@ -103,7 +98,7 @@ class Nat:
             return None
         reply = packet.ct_reply
         error = is_icmp_error(packet)
-        if error and packet.data[packet.header_len] == ICMP_REDIRECT:
+        if error and packet.data[packet.header_len] == icmpv4.REDIRECT:
             if connection.status & NAT_MASK:
                 detail = "nf_nat: an ICMP redirect for a translated connection cannot be delivered"
                 return Drop(DropReason.NETFILTER_DROP, detail)
@@ -226,30 +221,28 @@ def describe_nat(before: bytes, packet: Packet, *, source: bool) -> str:
     kind = "SNAT" if source is not packet.ct_reply else "DNAT"
     if packet.ct_reply:
         kind += " undone:"
-    old, new = _end(before, source=source), _end(packet.data, source=source)
+    old, new = _end(Packet(before), source=source), _end(packet, source=source)
     if old == new:
         return f"{kind} inside the quoted packet"
     return f"{kind} {old} → {new}"
 
 
-def _end(data: bytes, *, source: bool) -> str:
-    """One end of a packet: its address, and its port or echo identifier if it has one."""
-    at, start = (12 if source else 16), (data[0] & 15) * 4
-    ip = format_ip(int.from_bytes(data[at : at + 4], "big"))
-    if (data[6] & 0x1F) or data[7] or len(data) < start + 8:
+def _end(packet: Packet, *, source: bool) -> str:
+    """Format one end of a packet: its address, and its port or echo identifier if it has one."""
+    ip = format_ip(packet.src if source else packet.dst)
+    if packet.frag & ipv4.OFFSET_MASK or packet.payload_len < 8:
         return ip
-    if data[9] in (TCP, UDP):
-        port = start if source else start + 2
-        return f"{ip}:{int.from_bytes(data[port : port + 2], 'big')}"
-    if data[9] == ICMP and data[start] in ICMP_QUERY_REPLY.keys() | ICMP_REPLY_QUERY.keys():
-        return f"{ip} id {int.from_bytes(data[start + 4 : start + 6], 'big')}"
+    if packet.proto in (TCP, UDP):
+        return join_host_port(ip, packet.sport if source else packet.dport)
+    if packet.proto == ICMP and packet.data[packet.header_len] in icmpv4.QUERY_TYPES:
+        return f"{ip} id {icmpv4.ident_of(packet.data, packet.header_len)}"
     return ip
 
 
 def _quotes_enough(packet: Packet) -> bool:
-    """True if the quoted packet has its first eight transport bytes (RFC 792)."""
-    at = packet.header_len + 8
-    return len(packet.data) >= at + (packet.data[at] & 15) * 4 + 8
+    """Return True if the quoted packet has its first eight transport bytes (RFC 792)."""
+    quoted = packet.quoted()
+    return quoted is not None and quoted.payload_len >= 8
 
 
 def _port_in_range(current: Tuple, wanted: NatRange, *, source: bool) -> bool:

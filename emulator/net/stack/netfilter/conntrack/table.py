@@ -23,12 +23,10 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     UNTRACKED,
     Connection,
     Tuple,
-    acknowledged,
     is_icmp_error,
     is_sound,
     quoted_tuple,
     segment_end,
-    tcp_flags,
     tuple_of,
 )
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
@@ -41,7 +39,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     segment_kind,
 )
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason
-from podwire.emulator.net.wire.rewrite import ICMP_QUERY_REPLY
+from podwire.emulator.net.wire import icmpv4, tcp
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -237,7 +235,7 @@ class ConntrackTable:
             newest is not None
             and packet.proto == TCP
             and key == newest.reply
-            and bool(tcp_flags(packet) & RST)
+            and bool(tcp.flags_of(packet.data, packet.header_len) & RST)
         )
 
     def _track_icmp_error(self, packet: Packet, *, local: bool) -> None:
@@ -265,11 +263,13 @@ class ConntrackTable:
         """Set the first state of a connection; False if its first packet cannot start one."""
         proto = connection.proto
         if proto == TCP:
-            state = TRANSITIONS[0][segment_kind(tcp_flags(packet))][TcpState.NONE]
+            state = TRANSITIONS[0][segment_kind(tcp.flags_of(packet.data, packet.header_len))][
+                TcpState.NONE
+            ]
             if state >= TcpState.INVALID:
                 return False
             connection.tcp_state = state
-            connection.last_segment = segment_kind(tcp_flags(packet))
+            connection.last_segment = segment_kind(tcp.flags_of(packet.data, packet.header_len))
             connection.timeout_s = TIMEOUT_S[state]
             if state == TcpState.ESTABLISHED:
                 connection.timeout_s = UNACKNOWLEDGED_TIMEOUT_S
@@ -277,7 +277,7 @@ class ConntrackTable:
             connection.timeout_s = UDP_TIMEOUT_S
         elif proto == ICMP:
             connection.timeout_s = ICMP_TIMEOUT_S
-            return connection.original.dport >> 8 in ICMP_QUERY_REPLY
+            return connection.original.dport >> 8 in icmpv4.QUERY_REPLY
         return True
 
     @staticmethod
@@ -288,7 +288,7 @@ class ConntrackTable:
         """
         if connection.tcp_state not in (TcpState.TIME_WAIT, TcpState.CLOSE):
             return False
-        kind = segment_kind(tcp_flags(packet))
+        kind = segment_kind(tcp.flags_of(packet.data, packet.header_len))
         if TRANSITIONS[reply][kind][connection.tcp_state] != TcpState.SYN_SENT:
             return False
         gave_up = connection.last_segment == Segment.RST and connection.last_reply is reply
@@ -319,7 +319,7 @@ class ConntrackTable:
     def _advance_tcp(self, connection: Connection, packet: Packet, reply: bool) -> bool | None:
         """Return True if it is a normal segment, None if it only passes, False if it is INVALID."""
         old = connection.tcp_state
-        kind = segment_kind(tcp_flags(packet))
+        kind = segment_kind(tcp.flags_of(packet.data, packet.header_len))
         new = TRANSITIONS[reply][kind][old]
         if new == TcpState.INVALID:
             return False
@@ -330,7 +330,7 @@ class ConntrackTable:
                 kind == Segment.SYNACK
                 and connection.last_segment == Segment.SYN
                 and connection.last_reply is not reply
-                and acknowledged(packet) == connection.last_end
+                and tcp.ack_of(packet.data, packet.header_len) == connection.last_end
             )
             connection.last_segment, connection.last_reply = kind, reply
             if not answered:

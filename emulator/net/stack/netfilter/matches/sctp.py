@@ -11,6 +11,7 @@ from podwire.emulator.net.stack.netfilter.matches.transport import (
     PortRange,
     given_ports,
 )
+from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -60,14 +61,13 @@ class SctpMatch(Match):
         return scope.proto != SCTP or scope.proto_inverted
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
-        ends = [(at, ports) for at, ports in ((0, self.sport), (2, self.dport)) if ports]
+        ends = [(end, ports) for end, ports in enumerate((self.sport, self.dport)) if ports]
 
         def matches(packet: Packet, _in: str, _out: str) -> bool:
             # Packet parses the ports of TCP and UDP only.
-            header = packet.data[packet.header_len : packet.header_len + 4]
-            return len(header) == 4 and all(
-                (ports.low <= int.from_bytes(header[at : at + 2]) <= ports.high) != ports.inverted
-                for at, ports in ends
+            found = ipv4.ports(packet.data)
+            return found is not None and all(
+                (ports.low <= found[end] <= ports.high) != ports.inverted for end, ports in ends
             )
 
         return matches

@@ -16,6 +16,7 @@ from podwire.emulator.net.stack.netfilter.extension import (
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import SERVICES, parse_port, parse_unsigned
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
+from podwire.emulator.net.wire import icmpv4, tcp
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -238,11 +239,11 @@ class TcpMatch(Match):
             if ports is not None and not ports(packet, in_dev, out_dev):
                 return False
             at = packet.header_len
-            if len(packet.data) < at + 20:
+            if len(packet.data) < at + tcp.HEADER_LEN:
                 return False
-            if mask and ((packet.data[at + 13] & mask) == value) is inverted:
+            if mask and ((tcp.flags_of(packet.data, at) & mask) == value) is inverted:
                 return False
-            return not option or _has_option(packet.data, at, option) is not option_inverted
+            return not option or tcp.has_option(packet.data, at, option) is not option_inverted
 
         return matches
 
@@ -262,19 +263,6 @@ def _parse_flags(text: str) -> int:
 
 def _flag_names(bits: int) -> str:
     return ",".join(name for name, bit in TCP_FLAGS.items() if bits & bit) or "NONE"
-
-
-def _has_option(data: bytes, header_at: int, wanted: int) -> bool:
-    at = header_at + 20
-    end = min(header_at + (data[header_at + 12] >> 4) * 4, len(data))
-    while at < end:
-        kind = data[at]
-        if kind == wanted:
-            return True
-        if kind == 0:
-            return False
-        at += 1 if kind == 1 or at + 1 >= end else max(data[at + 1], 2)
-    return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -367,7 +355,8 @@ class IcmpMatch(Match):
             data, at = packet.data, packet.header_len
             if packet.proto != ICMP or len(data) < at + 2:
                 return False
-            hit = kind == 255 or (data[at] == kind and low <= data[at + 1] <= high)
+            found, code = icmpv4.type_and_code(data, at)
+            hit = kind == 255 or (found == kind and low <= code <= high)
             return hit is not inverted
 
         return matches

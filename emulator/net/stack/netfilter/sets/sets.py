@@ -19,6 +19,7 @@ from podwire.emulator.net.stack.netfilter.sets.members import (
     parse_members,
 )
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
+from podwire.emulator.net.wire import icmpv4, ipv4
 
 if TYPE_CHECKING:
     import random
@@ -194,15 +195,15 @@ class IpSet:
 def _port_of(packet: Packet, source: bool) -> tuple[int, int] | None:
     """ip_set_get_ip4_port: (protocol, port); for ICMP the type and code."""
     data, start, proto = packet.data, packet.header_len, packet.proto
-    if data[6] & 0x1F or data[7]:
+    if packet.frag & ipv4.OFFSET_MASK:
         return None
     if proto in (TCP, UDP):
         return proto, packet.sport if source else packet.dport
-    if proto in (SCTP, UDPLITE) and len(data) >= start + 4:
-        at = start if source else start + 2
-        return proto, data[at] << 8 | data[at + 1]
+    if proto in (SCTP, UDPLITE) and (ports := ipv4.ports(data)) is not None:
+        return proto, ports[0] if source else ports[1]
     if proto == ICMP and len(data) >= start + 2:
-        return proto, data[start] << 8 | data[start + 1]
+        kind, code = icmpv4.type_and_code(data, start)
+        return proto, kind << 8 | code
     return None
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Final
 
-from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED
+from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED, is_icmp_error
 from podwire.emulator.net.stack.netfilter.extension import (
     Action,
     GivenOption,
@@ -17,23 +17,23 @@ from podwire.emulator.net.stack.netfilter.extension import (
     single,
 )
 from podwire.emulator.net.stack.netfilter.iptables.lexer import parse_masked, parse_unsigned, quote
-from podwire.emulator.net.stack.packet import ICMP, TCP, Drop, DropReason, Packet
-from podwire.emulator.net.wire.rewrite import ICMP_ERROR_TYPES
+from podwire.emulator.net.stack.packet import TCP, Drop, DropReason, IcmpError, Packet
+from podwire.emulator.net.wire import ipv4
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Self
 
-# --reject-with: full name -> (short name, ICMP code of type 3)
-REJECT_TYPES: Final = {
-    "icmp-net-unreachable": ("net-unreach", 0),
-    "icmp-host-unreachable": ("host-unreach", 1),
-    "icmp-proto-unreachable": ("proto-unreach", 2),
-    "icmp-port-unreachable": ("port-unreach", 3),
-    "icmp-net-prohibited": ("net-prohib", 9),
-    "icmp-host-prohibited": ("host-prohib", 10),
-    "tcp-reset": ("tcp-rst", -1),
-    "icmp-admin-prohibited": ("admin-prohib", 13),
+# --reject-with: full name -> (short name, ICMP error; None for a TCP RST)
+REJECT_TYPES: Final[dict[str, tuple[str, IcmpError | None]]] = {
+    "icmp-net-unreachable": ("net-unreach", IcmpError.NO_ROUTE),
+    "icmp-host-unreachable": ("host-unreach", IcmpError.HOST_UNREACHABLE),
+    "icmp-proto-unreachable": ("proto-unreach", IcmpError.PROTOCOL_UNREACHABLE),
+    "icmp-port-unreachable": ("port-unreach", IcmpError.PORT_UNREACHABLE),
+    "icmp-net-prohibited": ("net-prohib", IcmpError.NET_PROHIBITED),
+    "icmp-host-prohibited": ("host-prohib", IcmpError.HOST_PROHIBITED),
+    "tcp-reset": ("tcp-rst", None),
+    "icmp-admin-prohibited": ("admin-prohib", IcmpError.ADMIN_PROHIBITED),
 }
 MAX_LOG_PREFIX: Final = 29
 _LOG_LEVELS: Final = {
@@ -90,20 +90,17 @@ class RejectTarget(Target):
         return self.kind == "tcp-reset" and (scope.proto != TCP or scope.proto_inverted)
 
     def compile(self, env: RuleEnvironment) -> Action:
-        code = REJECT_TYPES[self.kind][1]
+        error = REJECT_TYPES[self.kind][1]
         detail = f"REJECT --reject-with {self.kind}"
-        if code < 0:
+        if error is None:
             reset = Drop(DropReason.NETFILTER_REJECT, detail, reset=True)
             return lambda _packet, _in, _out: reset
-        answered = Drop(DropReason.NETFILTER_REJECT, detail, icmp=(3, code))
+        with_error = Drop(DropReason.NETFILTER_REJECT, detail, icmp=error)
         silent = Drop(DropReason.NETFILTER_REJECT, detail)
 
         def reject(packet: Packet, _in: str, _out: str) -> Verdict:
             # Never an ICMP error about an ICMP error, nor about a later fragment (RFC 1122 3.2.2).
-            data, at = packet.data, packet.header_len
-            if packet.proto == ICMP and len(data) > at and data[at] in ICMP_ERROR_TYPES:
-                return silent
-            return silent if (data[6] & 0x1F) or data[7] else answered
+            return silent if is_icmp_error(packet) or packet.frag & ipv4.OFFSET_MASK else with_error
 
         return reject
 

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.stack.packet import Packet
+from podwire.emulator.net.wire import ipv4, tcp
+from podwire.emulator.net.wire.arp import Arp
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     Test = Callable[["Seen"], bool]
 
-ETHERTYPE_IPV4: Final = 0x0800
-ETHERTYPE_ARP: Final = 0x0806
 PROTOCOLS: Final = {"icmp": 1, "tcp": 6, "udp": 17}
 SERVICES: Final = {"ssh": 22, "domain": 53, "http": 80, "https": 443, "bgp": 179, "redis": 6379}
 FLAGS: Final = {"tcp-fin": 1, "tcp-syn": 2, "tcp-rst": 4, "tcp-push": 8, "tcp-ack": 16}
@@ -24,7 +27,7 @@ MAX_DEPTH: Final = 20
 
 
 class Seen(NamedTuple):
-    """What filters ask of a packet; ports are 0 for what has none."""
+    """The fields that filters test; ports are 0 for packets without them."""
 
     ethertype: int
     src: int = 0
@@ -37,23 +40,19 @@ class Seen(NamedTuple):
 
     @classmethod
     def of(cls, ethertype: int, packet: bytes) -> Seen:
-        """Read the headers of a packet, which may be cut anywhere."""
-        if ethertype == ETHERTYPE_ARP and len(packet) >= 28:
-            src, dst = int.from_bytes(packet[14:18]), int.from_bytes(packet[24:28])
-            return cls(ethertype, src, dst)
-        if ethertype != ETHERTYPE_IPV4 or len(packet) < 20:
+        """Read the headers of a packet, which may be truncated anywhere."""
+        if ethertype == ETHERTYPE_ARP:
+            with contextlib.suppress(WireError):
+                message = Arp.parse(packet)
+                return cls(ethertype, message.sender_ip, message.target_ip)
+        if ethertype != ETHERTYPE_IPV4 or len(packet) < ipv4.HEADER_LEN:
             return cls(ethertype)
-        src, dst = int.from_bytes(packet[12:16]), int.from_bytes(packet[16:20])
-        start, proto = (packet[0] & 15) * 4, packet[9]
-        is_first = not int.from_bytes(packet[6:8]) & 0x1FFF
-        if proto not in (6, 17) or not is_first or len(packet) < start + 4:
-            return cls(ethertype, src, dst, proto)
-        sport = int.from_bytes(packet[start : start + 2])
-        dport = int.from_bytes(packet[start + 2 : start + 4])
-        if proto != 6 or len(packet) < start + 14:
-            return cls(ethertype, src, dst, proto, sport, dport)
-        seq = int.from_bytes(packet[start + 4 : start + 8])
-        return cls(ethertype, src, dst, proto, sport, dport, packet[start + 13], seq)
+        ip = Packet(packet)
+        seen = cls(ethertype, ip.src, ip.dst, ip.proto, ip.sport, ip.dport)
+        if ip.proto != tcp.PROTO or ip.frag & ipv4.OFFSET_MASK:
+            return seen
+        at = ip.header_len
+        return seen._replace(flags=tcp.flags_of(packet, at), seq=tcp.seq_of(packet, at))
 
 
 def parse_filter(words: Sequence[str]) -> Test:

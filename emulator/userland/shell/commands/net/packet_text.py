@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from typing import Final
 
@@ -14,10 +13,12 @@ import dns.rdata
 import dns.rdatatype
 from dns.rdtypes.IN.SRV import SRV
 
+from podwire.emulator.net.wire import ipv4, tcp, udp
 from podwire.emulator.net.wire.describe import describe_frame, describe_packet
-from podwire.emulator.userland.shell.commands.net.packet_filter import ETHERTYPE_IPV4, Seen
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, ethertype
+from podwire.emulator.userland.shell.commands.net.packet_filter import Seen
 
-ETHERNET_HEADER: Final = 14
+_HEX_ROW: Final = 16  # bytes in a line of -X
 TCP, UDP = 6, 17
 DNS_PORT: Final = 53
 HTTP_PORTS: Final = (80, 8080, 3128)
@@ -109,8 +110,8 @@ class LinePrinter:
 
     def line(self, frame: bytes, *, ethernet: bool) -> str:
         """A frame, or a bare IPv4 packet."""
-        packet = frame[ETHERNET_HEADER:] if ethernet else frame
-        seen = Seen.of(int.from_bytes(frame[12:14]) if ethernet else ETHERTYPE_IPV4, packet)
+        packet = frame[HEADER_LEN:] if ethernet else frame
+        seen = Seen.of(ethertype(frame) if ethernet else ETHERTYPE_IPV4, packet)
         text = describe_frame(frame) if ethernet else describe_packet(packet)
         if seen.proto == UDP and DNS_PORT in (seen.sport, seen.dport):
             found = describe_dns(payload_of(packet))
@@ -131,8 +132,8 @@ def ascii_of(packet: bytes) -> str:
 def hex_of(packet: bytes) -> str:
     """The packet as ``-X`` shows it."""
     lines = []
-    for start in range(0, len(packet), 16):
-        row = packet[start : start + 16]
+    for start in range(0, len(packet), _HEX_ROW):
+        row = packet[start : start + _HEX_ROW]
         pairs = " ".join(row[at : at + 2].hex() for at in range(0, len(row), 2))
         shown = "".join(chr(each) if 32 < each < 127 else "." for each in row)
         lines.append(f"\t0x{start:04x}:  {pairs:39}  {shown}")
@@ -140,9 +141,7 @@ def hex_of(packet: bytes) -> str:
 
 
 def payload_of(packet: bytes) -> bytes:
-    """What is after the TCP or UDP header of an IPv4 packet."""
-    with contextlib.suppress(IndexError):
-        start = (packet[0] & 15) * 4
-        header = (packet[start + 12] >> 4) * 4 if packet[9] == 6 else 8
-        return packet[start + header : int.from_bytes(packet[2:4])]
-    return b""
+    """Return the data after the TCP or UDP header of an IPv4 packet."""
+    start = ipv4.header_length(packet)
+    size = tcp.header_length(packet, start) if ipv4.protocol(packet) == TCP else udp.HEADER_LEN
+    return packet[start + size : ipv4.total_length(packet)] if size else b""

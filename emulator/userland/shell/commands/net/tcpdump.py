@@ -9,12 +9,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, Frame, ethertype
 from podwire.emulator.userland.shell.commands.net import packet_text
-from podwire.emulator.userland.shell.commands.net.packet_filter import (
-    ETHERTYPE_IPV4,
-    Seen,
-    parse_filter,
-)
+from podwire.emulator.userland.shell.commands.net.packet_filter import Seen, parse_filter
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.input import split_options
 
@@ -38,12 +35,12 @@ class _Caught(NamedTuple):
     @property
     def packet(self) -> bytes:
         """The packet without its Ethernet header."""
-        return self.frame[packet_text.ETHERNET_HEADER :] if self.ethernet else self.frame
+        return self.frame[HEADER_LEN:] if self.ethernet else self.frame
 
     @property
     def ethertype(self) -> int:
         """That of the frame; interfaces without Ethernet carry IPv4."""
-        return int.from_bytes(self.frame[12:14]) if self.ethernet else ETHERTYPE_IPV4
+        return ethertype(self.frame) if self.ethernet else ETHERTYPE_IPV4
 
 
 async def tcpdump(ctx: ShellContext, argv: list[str]) -> int:
@@ -175,7 +172,8 @@ class _Capture:
         if is_any:
             text = f"{caught.device:5} {'Out' if caught.outbound else 'In '} {text}"
         elif "e" in self._options and caught.ethernet:
-            to, source = format_mac(caught.frame[:6]), format_mac(caught.frame[6:12])
+            header = Frame.parse(caught.frame)
+            to, source = format_mac(header.dst), format_mac(header.src)
             kind = {0x0800: "IPv4", 0x0806: "ARP"}.get(caught.ethertype, "Unknown")
             text = text.removeprefix("IP ").removeprefix("ARP, ")
             head = f"{source} > {to}, ethertype {kind} (0x{caught.ethertype:04x})"

@@ -1,0 +1,81 @@
+"""The parts of the network layer that are specific to IPv4."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.addr import BROADCAST_MAC, IP_MAX, format_ip
+from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.ip.path import IpPath
+from podwire.emulator.net.stack.packet import IPIP, Drop, DropReason, IcmpError, Packet
+from podwire.emulator.net.wire import ipv4
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.devices.base import Device
+    from podwire.emulator.net.stack.netns import NetNs
+
+_MULTICAST_FIRST: Final = 0xE0000000
+_MULTICAST_LAST: Final = 0xEFFFFFFF
+
+
+class Ipv4Path(IpPath):
+    """Adds IPv4's header, special addresses, fragmentation and IP in IP."""
+
+    def __init__(self, ns: NetNs) -> None:
+        super().__init__(ns, IPV4)
+
+    def _validate(self, data: bytes) -> bytes:
+        return ipv4.validate(data)
+
+    def _decrement_ttl(self, data: bytes) -> bytes:
+        return ipv4.decrement_ttl(data)
+
+    def _fragment(self, data: bytes, mtu: int) -> list[bytes]:
+        return ipv4.fragment(data, mtu)
+
+    def _route_input(self, dev: Device, packet: Packet) -> Drop | None:
+        """Apply the address checks of ip_route_input_slow, in its order."""
+        src, dst = packet.src, packet.dst
+        if _MULTICAST_FIRST <= src <= _MULTICAST_LAST or src == IP_MAX:
+            return _martian("source", src, dev)
+        if dst == IP_MAX or (src == 0 and dst == 0):
+            return self._deliver(dev, packet)
+        if src >> 24 in (0, 127) and not self._is_routable_loopback(src, dev):
+            return _martian("source", src, dev)
+        if dst >> 24 in (0, 127) and not self._is_routable_loopback(dst, dev):
+            return _martian("destination", dst, dev)
+        if _MULTICAST_FIRST <= dst <= _MULTICAST_LAST:
+            detail = f"multicast group {format_ip(dst)} has no local members"
+            return Drop(DropReason.NOT_FOR_US, detail)
+        return self._route_unicast(dev, packet)
+
+    def _is_routable_loopback(self, ip: int, dev: Device) -> bool:
+        return ip >> 24 == 127 and bool(self._ns.device_sysctl("route_localnet", dev.name))
+
+    def _to_other_protocol(self, packet: Packet) -> Drop | None:
+        tunnels = self._ns.tunnels
+        if packet.proto != IPIP or not tunnels:
+            detail = f"protocol {packet.proto} has no receiver"
+            return Drop(DropReason.UNKNOWN_PROTOCOL, detail, icmp=IcmpError.PROTOCOL_UNREACHABLE)
+        # ip_tunnel_lookup: the tunnel whose addresses match most specifically.
+        matching = [
+            (bool(tunnel.remote), bool(tunnel.local), -number, tunnel)
+            for number, tunnel in enumerate(tunnels)
+            if tunnel.up and tunnel.local in (0, packet.dst) and tunnel.remote in (0, packet.src)
+        ]
+        if matching:
+            return max(matching)[3].receive_encapsulated(packet)
+        detail = f"no tunnel to {format_ip(packet.src)} is up"
+        return Drop(DropReason.UNKNOWN_PROTOCOL, detail, icmp=IcmpError.PORT_UNREACHABLE)
+
+    def _group_mac(self, nexthop: int, route: Route) -> bytes | None:
+        if route.type is RouteType.BROADCAST or nexthop == IP_MAX:
+            return BROADCAST_MAC
+        if _MULTICAST_FIRST <= nexthop <= _MULTICAST_LAST:
+            return b"\x01\x00\x5e" + (nexthop & 0x7FFFFF).to_bytes(3, "big")
+        return None
+
+
+def _martian(end: str, ip: int, dev: Device) -> Drop:
+    return Drop(DropReason.MARTIAN, f"martian {end} {format_ip(ip)} from dev {dev.name}")
