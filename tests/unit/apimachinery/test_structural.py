@@ -58,7 +58,7 @@ def test_a_pattern_ends_where_go_ends_it_and_unreadable_ones_refuse_nothing() ->
 def test_a_pattern_that_takes_too_long_refuses_the_object_and_says_so() -> None:
     costly = {"type": "string", "pattern": "[ab]*a[ab]{900}c"}
     schema = {"type": "object", "additionalProperties": {"anyOf": [costly, {"type": "string"}]}}
-    (error,) = validate({"a": "ab" * 10_000, "b": ""}, schema)
+    (error,) = validate({"a": "ab" * 100_000, "b": ""}, schema)
     assert "a in body cannot be checked by the pattern '[ab]*a[ab]{900}c'" in str(error)
 
 

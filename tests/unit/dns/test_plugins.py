@@ -94,6 +94,20 @@ def test_template_of_addresses() -> None:
     assert server.ask("other.example").rcode == "NXDOMAIN"
 
 
+def test_patterns_have_the_syntax_of_go() -> None:
+    text = (
+        "rewrite name regex ^([[:alpha:]]+)[.]old[.]$ {1}.new\n"
+        "template IN A new {\n"
+        "  match ^\\p{Latin}+[.]new[.]\\z\n"
+        '  answer "{{ .Name }} 60 IN A 10.0.0.1"\n}\n'
+    )
+    server = NameServer(block(text))
+    assert server.ask("web.old").answer == ["web.new. 60 A 10.0.0.1"]
+    assert server.ask("w3b.new").rcode == "SERVFAIL"
+    with pytest.raises(UsageError, match="invalid or unsupported Perl syntax"):
+        NameServer(block("template IN A {\n match (?!a)\n}"))
+
+
 def test_forward_takes_the_next_server_when_one_is_silent() -> None:
     tried: list[str] = []
 

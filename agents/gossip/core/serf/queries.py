@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import base64
 import math
-import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -36,6 +35,7 @@ from podwire.agents.gossip.core.serf.messages import (
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import parse_tags
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_regexp import compile_regexp
 
 if TYPE_CHECKING:
     import random
@@ -51,10 +51,6 @@ if TYPE_CHECKING:
 REMEMBERED: Final = 512
 # serf's QueryTimeoutMult: gossip intervals that answers may take, for each digit of the members.
 TIMEOUT_ROUNDS: Final = 16
-# Python's regular expressions can take forever where Go's cannot: not without groups and with few
-# repetitions.
-_CHEAP: Final = re.compile(r"[^()*+?{]*(?:[*+?][^()*+?{]*){0,2}")
-MAX_EXPRESSION: Final = 128
 # The first octets of a query's filters.
 _NODES, _TAG = 0, 1
 # Names of queries between serf's agents begin so.
@@ -318,9 +314,7 @@ def live_members(members: Iterable[MemberRecord]) -> list[MemberRecord]:
 
 
 def _matches(expression: str, value: str) -> bool:
-    if len(expression) > MAX_EXPRESSION or not _CHEAP.fullmatch(expression):
-        return False
     try:
-        return re.search(expression, value) is not None
-    except re.error:
+        return compile_regexp(expression).matches(value)
+    except UsageError:
         return False

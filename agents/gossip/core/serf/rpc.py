@@ -40,6 +40,7 @@ from podwire.agents.gossip.core.serf.queries import (
 from podwire.agents.gossip.core.streams import MemberState
 from podwire.agents.gossip.core.tags import NODE_TAGS, emit_tags, parse_tags
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.go_regexp import compile_regexp
 from podwire.emulator.net.addr import parse_ip
 
 if TYPE_CHECKING:
@@ -444,6 +445,6 @@ def _octets(value: Any) -> bytes:
 
 def _fits(expression: str, text: str) -> bool:
     try:
-        return re.fullmatch(expression, text) is not None
-    except re.error as error:
+        return compile_regexp(f"^{expression}$").matches(text)
+    except UsageError as error:
         raise RpcError(f"Failed to compile regex: {error}") from None

@@ -6,12 +6,13 @@ import functools
 import ipaddress
 import itertools
 from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 from urllib.parse import parse_qs, urlsplit
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery import names, quantity
-from podwire.emulator.kube.apimachinery.cel.standard import limited, pattern
+from podwire.emulator.kube.apimachinery.cel.standard import with_regexp
 from podwire.emulator.kube.apimachinery.cel.types import Overload, signature
 from podwire.emulator.kube.apimachinery.cel.values import (
     CelError,
@@ -188,13 +189,13 @@ def _last_index_of(values: list[Any], wanted: Any) -> int:
 
 
 def _find(text: str, wanted: str) -> str:
-    match = limited(pattern(wanted).search, text)
+    match = with_regexp(wanted, lambda regexp: regexp.find(text))
     return "" if match is None else match[0]
 
 
 def _find_all(text: str, wanted: str, limit: int = -1) -> list[str]:
-    found = [match[0] for match in limited(lambda: list(pattern(wanted).finditer(text)))]
-    return found if limit < 0 else found[:limit]
+    most = None if limit < 0 else limit
+    return list(with_regexp(wanted, lambda regexp: [*islice(regexp.find_all(text), most)]))
 
 
 def _by_format(name: str) -> Callable[[str], list[str]]:

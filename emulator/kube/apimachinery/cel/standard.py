@@ -8,7 +8,7 @@ import zoneinfo
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.base.go_regexp import Regexp, compile_regexp
 from podwire.emulator.kube.apimachinery.cel.types import Overload, signature
 from podwire.emulator.kube.apimachinery.cel.values import (
     SECOND,
@@ -28,8 +28,6 @@ from podwire.emulator.kube.apimachinery.cel.values import (
     parse_timestamp,
     type_name,
 )
-from podwire.emulator.kube.apimachinery.regexp import Effort, search
-from podwire.emulator.kube.apimachinery.schema.structural import MAX_PATTERN_STEPS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -114,25 +112,16 @@ def _parsed(parse: Callable[[str], Any]) -> Callable[[Any], Any]:
     return run
 
 
-def pattern(text: str) -> Pattern:
-    """A pattern of a rule, whose matches take limited time."""
+def with_regexp(pattern: str, search: Callable[[Regexp], Any]) -> Any:
+    """Compile a rule's pattern and call ``search`` with it; raises CelError."""
     try:
-        return Pattern(re.sub(r"(?<!\\)((?:\\\\)*)\$$", r"\1\\Z", text))
-    except (UsageError, re.error) as error:
-        raise CelError(f"error parsing regexp: {error}: `{text}`") from None
-
-
-def limited(call: Callable[..., Any], *args: Any) -> Any:
-    """A call of a pattern's method."""
-    try:
-        return call(*args)
+        return search(compile_regexp(pattern))
     except UsageError as error:
         raise CelError(str(error)) from None
 
 
 def _matches(text: str, wanted: str) -> bool:
-    found: bool = limited(search, wanted, text, Effort(MAX_PATTERN_STEPS))
-    return found
+    return bool(with_regexp(wanted, lambda regexp: regexp.matches(text)))
 
 
 def _in_zone(get: Callable[[datetime.datetime], int]) -> Callable[..., int]:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.go_regexp import Budget, RegexpError, TooCostlyError, compile_regexp
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json, items
-from podwire.emulator.kube.apimachinery.regexp import Effort, RegexpError, TooCostlyError, search
 from podwire.emulator.kube.apimachinery.schema.formats import FORMATS
 from podwire.emulator.kube.apimachinery.status import too_large
 
@@ -22,8 +22,6 @@ Path = tuple[str | int, ...]
 
 _PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
 _EMBEDDED: Final = "x-kubernetes-embedded-resource"
-# Steps of all patterns of a schema for one object: up to 30 ms on a slow machine.
-MAX_PATTERN_STEPS: Final = 20_000
 # JSON that defaults may add to an object, where each item of a list gets them: a request's limit.
 MAX_DEFAULT_BYTES: Final = 3 * 1024 * 1024
 # What every object has, whatever its schema says; the metadata has a type of its own.
@@ -117,7 +115,7 @@ def _fill_in(value: Any, schema: Obj, room: int) -> int:
 def validate(value: Any, schema: Obj, path: str = "") -> list[FieldError]:
     """What is wrong with a value, in the server's words."""
     try:
-        return _validate(value, schema, path, Effort(MAX_PATTERN_STEPS))
+        return _validate(value, schema, path, Budget())
     except _TooCostlyPatternError as found:
         return [found.error]
 
@@ -130,7 +128,7 @@ class _TooCostlyPatternError(Exception):
         self.error = error
 
 
-def _validate(value: Any, schema: Obj, path: str, effort: Effort) -> list[FieldError]:
+def _validate(value: Any, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
     if value is None and schema.get("nullable"):
         return []
     kind = _TYPES.get(type(value), "")
@@ -145,14 +143,14 @@ def _validate(value: Any, schema: Obj, path: str, effort: Effort) -> list[FieldE
     if known is not None and value not in known:
         out.append(fe.not_supported(path, _shown(value), tuple(str(each) for each in known)))
     if isinstance(value, str):
-        out += _check_text(value, schema, path, effort)
+        out += _check_text(value, schema, path, budget)
     elif isinstance(value, dict):
-        out += _check_object(value, schema, path, effort)
+        out += _check_object(value, schema, path, budget)
     elif isinstance(value, list):
-        out += _check_list(value, schema, path, effort)
+        out += _check_list(value, schema, path, budget)
     elif isinstance(value, int | float) and not isinstance(value, bool):
         out += _check_number(value, schema, path)
-    return out if _LOGIC.isdisjoint(schema) else out + _check_logic(value, schema, path, effort)
+    return out if _LOGIC.isdisjoint(schema) else out + _check_logic(value, schema, path, budget)
 
 
 def _is_number(value: Any, wanted: str) -> bool:
@@ -176,7 +174,7 @@ def _below(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
-def _check_text(value: str, schema: Obj, path: str, effort: Effort) -> list[FieldError]:
+def _check_text(value: str, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
     out: list[FieldError] = []
     longest, shortest = schema.get("maxLength"), schema.get("minLength")
     if longest is not None and len(value) > longest:
@@ -185,7 +183,7 @@ def _check_text(value: str, schema: Obj, path: str, effort: Effort) -> list[Fiel
         text = f"{path} in body should be at least {shortest} chars long"
         out.append(fe.invalid(path, value, text))
     pattern = schema.get("pattern")
-    if pattern and not _matches(pattern, value, path, effort):
+    if pattern and not _matches(pattern, value, path, budget):
         out.append(fe.invalid(path, value, f"{path} in body should match '{pattern}'"))
     check = FORMATS.get(str(schema.get("format")))
     if check is not None and not check(value):
@@ -194,10 +192,10 @@ def _check_text(value: str, schema: Obj, path: str, effort: Effort) -> list[Fiel
     return out
 
 
-def _matches(pattern: str, value: str, path: str, effort: Effort) -> bool:
-    """A pattern that cannot be read refuses nothing."""
+def _matches(pattern: str, value: str, path: str, budget: Budget) -> bool:
+    """Match a value.  An invalid pattern, which an earlier release stored, rejects nothing."""
     try:
-        return search(pattern, value, effort)
+        return compile_regexp(pattern).matches(value, budget)
     except RegexpError:
         return True
     except TooCostlyError as error:
@@ -233,7 +231,7 @@ def _check_size(size: int, schema: Obj, path: str, what: str) -> list[FieldError
     return out
 
 
-def _check_object(value: Obj, schema: Obj, path: str, effort: Effort) -> list[FieldError]:
+def _check_object(value: Obj, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
     out = _check_size(len(value), schema, path, "Properties")
     out += [fe.required(_below(path, k)) for k in items(schema, "required") if k not in value]
     properties = schema.get("properties") or {}
@@ -243,21 +241,21 @@ def _check_object(value: Obj, schema: Obj, path: str, effort: Effort) -> list[Fi
         if not path and key in _ENVELOPE:
             # The metadata is checked for all kinds alike; a schema may only restrict the name.
             known = {"properties": (properties.get(key) or {}).get("properties") or {}}
-            out += _validate(item, known, key, effort) if key == "metadata" else []
+            out += _validate(item, known, key, budget) if key == "metadata" else []
             continue
         known = properties.get(key, others)
         if isinstance(known, dict):
-            out += _validate(item, known, _below(path, key), effort)
+            out += _validate(item, known, _below(path, key), budget)
     return out
 
 
-def _check_list(value: list[Any], schema: Obj, path: str, effort: Effort) -> list[FieldError]:
+def _check_list(value: list[Any], schema: Obj, path: str, budget: Budget) -> list[FieldError]:
     out = _check_size(len(value), schema, path, "Items")
     inner = schema.get("items") or {}
     exact = _EXACT.get(inner.get("type", "")) if inner.keys() <= _NO_RULES else None
     for i, item in enumerate(value):
         if type(item) is not exact:
-            out += _validate(item, inner, f"{path}[{i}]", effort)
+            out += _validate(item, inner, f"{path}[{i}]", budget)
     kind = schema.get("x-kubernetes-list-type")
     keys = items(schema, "x-kubernetes-list-map-keys")
     if kind not in ("set", "map"):
@@ -274,22 +272,22 @@ def _check_list(value: list[Any], schema: Obj, path: str, effort: Effort) -> lis
     return out
 
 
-def _check_logic(value: Any, schema: Obj, path: str, effort: Effort) -> list[FieldError]:
+def _check_logic(value: Any, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
     out = [
-        error for each in items(schema, "allOf") for error in _validate(value, each, path, effort)
+        error for each in items(schema, "allOf") for error in _validate(value, each, path, budget)
     ]
 
     def add(words: str) -> None:
         out.append(fe.invalid("<nil>", "", f'"{path}" must {words}'))
 
     any_of, one_of = items(schema, "anyOf"), items(schema, "oneOf")
-    if any_of and all(_validate(value, each, path, effort) for each in any_of):
+    if any_of and all(_validate(value, each, path, budget) for each in any_of):
         add("validate at least one schema (anyOf)")
     if one_of:
-        valid = sum(not _validate(value, each, path, effort) for each in one_of)
+        valid = sum(not _validate(value, each, path, budget) for each in one_of)
         if valid != 1:
             count = f"{valid} valid alternatives" if valid else "none valid"
             add(f"validate one and only one schema (oneOf). Found {count}")
-    if schema.get("not") is not None and not _validate(value, schema["not"], path, effort):
+    if schema.get("not") is not None and not _validate(value, schema["not"], path, budget):
         add("not validate the schema (not)")
     return out

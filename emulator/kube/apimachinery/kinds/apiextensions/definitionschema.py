@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.go_regexp import syntax_error
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.gotext import string_list
 from podwire.emulator.kube.apimachinery.objects import dump_json, items
@@ -74,6 +75,9 @@ def check_structure(schema: Any, path: str, place: str = "root") -> list[FieldEr
     out = _check_type(schema, path, place)
     if schema.get("$ref"):
         out.append(fe.forbidden(f"{path}.$ref", "$ref is not supported"))
+    if isinstance(pattern := schema.get("pattern"), str) and (error := syntax_error(pattern)):
+        text = f"must be a valid regular expression, but isn't: {error}"
+        out.append(fe.invalid(f"{path}.pattern", pattern, text))
     if schema.get("uniqueItems"):
         text = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         out.append(fe.forbidden(f"{path}.uniqueItems", text))

@@ -1,4 +1,4 @@
-"""``rewrite``: another question is answered than the one that was asked."""
+"""The ``rewrite`` plugin: changes a query before other plugins see it, and its response."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import dns.rdataclass
 import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.base.go_regexp import compile_regexp
 from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn
 from podwire.emulator.userland.dns.core.rdata import CNAME, MX, NS, PTR, SRV, rdata
 
@@ -48,8 +48,8 @@ def _matcher(kind: str, pattern: str, target: str, line: Line) -> Callable[[str]
     """A function from a name to the rewritten one, or None if it does not match."""
     if kind == "regex":
         try:
-            compiled = Pattern(pattern)
-        except re.error:
+            compiled = compile_regexp(pattern)
+        except UsageError:
             raise _error(line, f"invalid regex matching pattern: {pattern}") from None
         if any(int(n) > compiled.groups for n in re.findall(r"\{(\d+)\}", target)):
             raise _error(
@@ -59,10 +59,10 @@ def _matcher(kind: str, pattern: str, target: str, line: Line) -> Callable[[str]
             )
 
         def by_regex(name: str) -> str | None:
-            found = compiled.search(name)
+            found = compiled.find(name)
             if found is None:
                 return None
-            return re.sub(r"\{(\d+)\}", lambda group: found[int(group[1])] or "", target)
+            return re.sub(r"\{(\d+)\}", lambda group: found[int(group[1])], target)
 
         return by_regex
     if kind == "exact":

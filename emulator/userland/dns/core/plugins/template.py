@@ -1,4 +1,4 @@
-"""``template``: answers made from the question by regular expressions and short Go templates."""
+"""The ``template`` plugin: builds responses from regular expressions and short Go templates."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import dns.rdataclass
 import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.base.go_regexp import Regexp, compile_regexp
 from podwire.emulator.userland.dns.core.message import Reply, fqdn
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone
 from podwire.emulator.userland.dns.core.rdata import CNAME, record
@@ -42,7 +42,7 @@ class Template:
             text = f"invalid RR class or type {' '.join(directive.args[:2])}"
             raise directive.error(text) from None
         self._zones = tuple(map(fqdn, directive.args[2:])) or setup.zones
-        self._patterns: list[Pattern] = []
+        self._patterns: list[Regexp] = []
         self._sections: dict[str, list[str]] = {"answer": [], "additional": [], "authority": []}
         self._rcode = int(dns.rcode.NOERROR)
         self._fall = Fallthrough()
@@ -51,11 +51,7 @@ class Template:
             name, *args = (word.text for word in line.words)
             match name, args:
                 case "match", [_, *_]:
-                    try:
-                        self._patterns += [Pattern(arg) for arg in args]
-                    except re.error as error:
-                        text = f"plugin/template: could not parse regex: {args}, {error}"
-                        raise line.error(text) from None
+                    self._patterns += [_compile(arg, line) for arg in args]
                 case (("answer" | "additional" | "authority"), [_, *_]):
                     for text in args:
                         _check(text, line)
@@ -106,12 +102,14 @@ class Template:
         yield from self._follow(request, reply.answer)
         return reply
 
-    def _search(self, name: str) -> re.Match[str] | None:
-        for pattern in self._patterns or (Pattern(".*"),):
-            found = pattern.search(name)
-            if found is not None:
-                return found
-        return None
+    def _search(self, name: str) -> dict[int | str, str] | None:
+        """Return the groups of the first pattern that matches, by number and by name."""
+        for pattern in self._patterns:
+            if (found := pattern.find(name)) is not None:
+                groups: dict[int | str, str] = dict(enumerate(found))
+                groups.update((key, found[number]) for key, number in pattern.names.items())
+                return groups
+        return None if self._patterns else {0: name}
 
     def _follow(self, request: Request, answer: list[Record]) -> Handling:
         """Add what a CNAME at the end points to."""
@@ -121,13 +119,20 @@ class Template:
         return Reply()
 
 
+def _compile(pattern: str, line: Line) -> Regexp:
+    try:
+        return compile_regexp(pattern)
+    except UsageError as error:
+        raise line.error(f"plugin/template: could not parse regex: {pattern}, {error}") from None
+
+
 def _check(text: str, line: Line) -> None:
     for action in _ACTION.findall(text):
         if action not in _FIELDS and not _INDEX.match(action) and not _GROUP.match(action):
             raise line.error(f"plugin/template: could not compile template: {text}: {action}")
 
 
-def _expand(text: str, request: Request, zone: str, found: re.Match[str]) -> str:
+def _expand(text: str, request: Request, zone: str, found: dict[int | str, str]) -> str:
     values = {
         ".Name": request.name,
         ".Question.Name": request.name,
@@ -140,10 +145,9 @@ def _expand(text: str, request: Request, zone: str, found: re.Match[str]) -> str
     def value(action: re.Match[str]) -> str:
         expression = action[1]
         if (index := _INDEX.match(expression)) is not None:
-            number = int(index[1])
-            return (found[number] or "") if number <= found.re.groups else ""
+            return found.get(int(index[1]), "")
         if (group := _GROUP.match(expression)) is not None:
-            return found.groupdict().get(group[1] or group[2]) or ""
+            return found.get(group[1] or group[2], "")
         return values[expression]
 
     return _ACTION.sub(value, text)

@@ -1,4 +1,4 @@
-"""Go's regular expressions: its syntax and errors, Python's results, and a limit of effort."""
+"""Go's regular expressions: syntax, errors, results and limits."""
 
 from __future__ import annotations
 
@@ -8,19 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from podwire.emulator.kube.apimachinery.regexp import (
-    Effort,
-    RegexpError,
-    TooCostlyError,
-    parse,
-    search,
-)
-
-STEPS = 40_000
+from podwire.emulator.base.go_regexp import RegexpError, TooCostlyError, compile_regexp
+from podwire.emulator.kube.apimachinery.kinds.apiextensions.definitionschema import check_structure
 
 
 def matches(expression: str, text: str) -> bool:
-    return search(expression, text, Effort(STEPS))
+    return compile_regexp(expression).matches(text)
 
 
 @pytest.mark.parametrize(
@@ -42,6 +35,10 @@ def matches(expression: str, text: str) -> bool:
         ("^a{,3}$", "a{,3}", "a"),
         ("^[]a-]$", "]", "b"),
         (r"\bweb\b", "a web.", "webs"),
+        (r"^\p{Greek}+$", "αβ", "ab"),
+        (r"^[\p{L}\p{N}_.:/=+@-]{1,256}$", "é" * 256, "é" * 257),
+        (r"^\\C\Q\C\E$", r"\C\C", "C"),
+        ("^.$", "\udcff", ""),
         ("^.$", "x", "\n"),
         ("(?s)^.$", "\n", ""),
     ],
@@ -63,13 +60,22 @@ def test_it_reads_what_go_reads(expression: str, fits: str, fits_not: str) -> No
         ("(?!a)", "invalid or unsupported Perl syntax: `(?!`"),
         ("[z-a]", "invalid character class range: `z-a`"),
         (r"(a)\1", r"invalid escape sequence: `\1`"),
+        (r"a\C", r"invalid escape sequence: `\C`"),
+        (r"\p{Nope}", r"invalid character class range: `\p{Nope}`"),
+        ("(?P<a-b>c)", "invalid named capture: `(?P<a-b>`"),
+        ("(a{1000}){1000}", "invalid repeat count: `{1000}`"),
         ("a\\", "trailing backslash at end of expression: ``"),
     ],
 )
-def test_it_refuses_what_go_refuses(expression: str, error: str) -> None:
+def test_it_rejects_what_go_rejects_and_logs_nothing(
+    expression: str, error: str, capfd: pytest.CaptureFixture[str]
+) -> None:
     with pytest.raises(RegexpError) as found:
-        parse(expression)
+        compile_regexp(expression)
     assert str(found.value) == f"error parsing regexp: {error}"
+    assert capfd.readouterr().err == ""
+    (invalid,) = check_structure({"type": "string", "pattern": expression}, "s", "field")
+    assert str(invalid).endswith(f"must be a valid regular expression, but isn't: {found.value}")
 
 
 @pytest.mark.parametrize(
@@ -80,11 +86,28 @@ def test_many_ways_to_match_are_no_effort(expression: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "expression", ["[ab]*a[ab]{900}c", "((a{1000}){1000}){1000}", "((){1000}){1000}", "a" * 20_000]
+    "expression", ["[ab]*a[ab]{900}c", r"\pL{1000}\pL{1000}", "a" * 20_000], ids=range(3)
 )
-def test_what_takes_too_many_steps_ends(expression: str) -> None:
+def test_costly_patterns_and_searches_are_rejected(expression: str) -> None:
     with pytest.raises(TooCostlyError):
-        matches(expression, "ab" * 15_000)
+        matches(expression, "ab" * 100_000)
+
+
+def test_repeated_scans_of_a_long_input_are_limited() -> None:
+    with pytest.raises(TooCostlyError):
+        list(compile_regexp("a").find_all("a" * 1_000_000))
+
+
+@pytest.mark.parametrize(
+    ("expression", "text", "found"),
+    [("a*", "baaab", ["", "aaa", ""]), ("", "aé", ["", "", ""]), (r"\pL", "1é2", ["é"])],
+)
+def test_it_finds_all_matches_as_go_does(expression: str, text: str, found: list[str]) -> None:
+    assert list(compile_regexp(expression).find_all(text)) == found
+
+
+def test_a_group_that_did_not_match_is_empty() -> None:
+    assert compile_regexp("(a)|(é)").find("xé") == ["é", "", "é"]
 
 
 ATOMS = st.sampled_from(["a", "b", "[ab]", "[^a]", ".", "[a-b0-9]", r"\.", "(?:a|b)", "^", r"\b"])
@@ -103,4 +126,4 @@ EXPRESSIONS = st.recursive(ATOMS, joined, max_leaves=6)
 @given(EXPRESSIONS, st.text("ab.\n1", max_size=8), st.booleans())
 def test_it_finds_what_python_finds(expression: str, text: str, whole: bool) -> None:
     here, there = (f"^(?:{expression})$", rf"^(?:{expression})\Z") if whole else (expression,) * 2
-    assert search(here, text, Effort(10**6)) == (re.search(there, text) is not None)
+    assert matches(here, text) == (re.search(there, text) is not None)
