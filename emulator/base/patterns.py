@@ -1,7 +1,8 @@
-"""Regular expressions of users, which may not take for ever.
+"""Python's regular expressions with a time limit, for imitated programs that are not written in Go.
 
-Python's engine tries every way in which a pattern like ``(a*)*b`` could match, and a node's event
-loop would wait for ages.  It looks for signals meanwhile, so a timer of processor time ends it.
+Python's engine backtracks, so a user's pattern such as ``(a*)*b`` could block a node's event loop
+indefinitely.  The engine checks for signals, so a process-wide CPU timer interrupts it.  Pure code
+must not import this module: its caller passes ``Pattern`` as a ``Compiler``.
 """
 
 from __future__ import annotations
@@ -18,21 +19,23 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
+    Compiler = Callable[[str, re.RegexFlag], "Pattern"]
+
 _T = TypeVar("_T")
 
-# One match may take up to two ticks of processor time.  Patterns that people need take microseconds
+# One match may take up to two ticks of CPU time.  Ordinary patterns take microseconds
 # for a line.
 TICK_S: Final = 0.1
 # Of a pattern in an error.
 MAX_SHOWN_CHARS: Final = 100
 
 
-class _EndedError(BaseException):
+class _TimeLimitError(BaseException):
     """Raised inside the engine; no ``except Exception`` on the way may take it."""
 
 
 class _Watch:
-    """Ends calls in which two ticks of the process's timer of processor time fall.
+    """Interrupts a call that spans two ticks of the process's CPU timer.
 
     The timer runs as long as there are calls: setting it for each would take longer than most.
     """
@@ -46,7 +49,7 @@ class _Watch:
         self._ticks = False
 
     def limit(self, call: Callable[..., _T], args: tuple[Any, ...]) -> _T:
-        """Call a function; raises _EndedError if it takes too long."""
+        """Call a function; raises _TimeLimitError if it takes too long."""
         if threading.get_ident() != threading.main_thread().ident:
             return call(*args)  # it gets no signals, and no event loop waits for it
         if not self._ticks:
@@ -67,7 +70,7 @@ class _Watch:
             return
         if self._running:
             self._running = 0
-            raise _EndedError
+            raise _TimeLimitError
         self._ticks = False
         signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
@@ -88,19 +91,19 @@ class Pattern:
     Each raises UsageError if a match takes too long.
     """
 
-    __slots__ = ("_own", "groupindex", "groups", "pattern")
+    __slots__ = ("_compiled", "groupindex", "groups", "pattern")
 
     def __init__(self, text: str, flags: re.RegexFlag = re.NOFLAG) -> None:
         """Raises what ``re.compile`` does."""
-        self._own = re.compile(text, flags)
+        self._compiled = re.compile(text, flags)
         self.pattern = text
-        self.groups = self._own.groups
-        self.groupindex = self._own.groupindex
+        self.groups = self._compiled.groups
+        self.groupindex = self._compiled.groupindex
 
     def _limited(self, call: Callable[..., _T], *args: Any) -> _T:
         try:
             return _WATCH.limit(call, args)
-        except _EndedError:
+        except _TimeLimitError:
             shown = self.pattern[:MAX_SHOWN_CHARS]
             raise UsageError(
                 f"the regular expression '{shown}' takes too long: it requires too much "
@@ -108,26 +111,26 @@ class Pattern:
             ) from None
 
     def search(self, text: str, start: int = 0) -> re.Match[str] | None:
-        return self._limited(self._own.search, text, start)
+        return self._limited(self._compiled.search, text, start)
 
     def match(self, text: str, start: int = 0) -> re.Match[str] | None:
-        return self._limited(self._own.match, text, start)
+        return self._limited(self._compiled.match, text, start)
 
     def fullmatch(self, text: str) -> re.Match[str] | None:
-        return self._limited(self._own.fullmatch, text)
+        return self._limited(self._compiled.fullmatch, text)
 
     def finditer(self, text: str) -> Iterator[re.Match[str]]:
-        found = self._own.finditer(text)
+        found = self._compiled.finditer(text)
         while (match := self._limited(next, found, None)) is not None:
             yield match
 
     def split(self, text: str, count: int = 0) -> list[str | Any]:
-        return self._limited(self._own.split, text, count)
+        return self._limited(self._compiled.split, text, count)
 
     def sub(self, new: str | Callable[[re.Match[str]], str], text: str, count: int = 0) -> str:
-        return self._limited(self._own.sub, new, text, count)
+        return self._limited(self._compiled.sub, new, text, count)
 
     def subn(
         self, new: str | Callable[[re.Match[str]], str], text: str, count: int = 0
     ) -> tuple[str, int]:
-        return self._limited(self._own.subn, new, text, count)
+        return self._limited(self._compiled.subn, new, text, count)

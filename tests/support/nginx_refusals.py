@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.shell.files import MemoryFiles
@@ -58,7 +59,7 @@ def own_words(case: Case) -> str:
     path = "/etc/nginx/nginx.conf"
     files = MemoryFiles(lambda: 0.0, files={path: (case.configuration.encode(), 0.0)})
     try:
-        load(files, path, prefix="/etc/nginx", extra="", warn=lambda _: None)
+        load(files, path, Pattern, prefix="/etc/nginx", extra="", warn=lambda _: None)
     except ConfigError as error:
         return str(error).partition(f" in {path}:")[0]
     return "ok"

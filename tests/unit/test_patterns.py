@@ -58,7 +58,7 @@ def test_nginx_answers_500_and_logs_the_location() -> None:
         assert SAYS in server.log()
 
 
-def test_dns_answers_servfail() -> None:
+def test_dns_needs_no_time_limit() -> None:
     names = NameServer(f".:53 {{\n errors\n rewrite name regex {ENDLESS} a.b\n}}\n")
-    assert names.ask(TEXT).rcode == "SERVFAIL"
-    assert any(SAYS in line for line in names.log)
+    assert names.ask(TEXT).rcode == "REFUSED"
+    assert not any(SAYS in line for line in names.log)

@@ -9,6 +9,7 @@ import logging
 import ssl
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.meta import key_of, name_of, namespace_of
@@ -174,7 +175,7 @@ class IngressController:
         files = MemoryFiles(self._ctx.clock.time, files={CONFIG: (text.encode(), 0.0)})
         files.write("/etc/nginx/mime.types", b"types { }")
         try:
-            load(files, CONFIG, prefix="/etc/nginx", extra="", warn=lambda _: None)
+            load(files, CONFIG, Pattern, prefix="/etc/nginx", extra="", warn=lambda _: None)
         except ConfigError as error:
             return str(error)
         return ""

@@ -7,6 +7,7 @@ import socket
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.userland.nginx.configured import ConfiguredSite, write_line
 from podwire.emulator.userland.nginx.core.build import load
@@ -29,7 +30,7 @@ async def _load(
     def warn(text: str) -> None:
         write_line(ctx.stderr, f"nginx: [warn] {text}")
 
-    config = load(ctx.files, path, prefix=PREFIX, extra=extra, warn=warn)
+    config = load(ctx.files, path, Pattern, prefix=PREFIX, extra=extra, warn=warn)
     for log in config.logs:
         folder = posixpath.dirname(log)
         if folder not in ("/dev", posixpath.dirname(ACCESS_LOG)) and not ctx.files.is_dir(folder):

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 import dns.rcode
 import pytest
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.dns.core.corefile import CorefileError
 from podwire.emulator.userland.dns.core.message import Record, Reply
 from podwire.emulator.userland.dns.core.rdata import address

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.kube.client.store import Store
 from podwire.emulator.userland.ingress.core.rules import (
     BY_SERVICE,
@@ -75,7 +76,7 @@ def loaded(*ingresses: Object) -> Config:
     files = MemoryFiles(
         lambda: 0.0, files={TYPES: DEFAULT_FILES[TYPES], CONFIG: (text.encode(), 0)}
     )
-    return load(files, CONFIG, prefix="/etc/nginx", extra="", warn=pytest.fail)
+    return load(files, CONFIG, Pattern, prefix="/etc/nginx", extra="", warn=pytest.fail)
 
 
 def names_of(config: Config, host: str) -> set[tuple[str, str]]:

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.nginx.core.upstream import Peer, Upstream
@@ -166,7 +167,14 @@ def test_any_text_is_a_configuration_or_an_error(words: list[str]) -> None:
     text = "events { } http { " + " ".join(words) + " }"
     files = MemoryFiles(lambda: 0.0, files={"/etc/nginx/nginx.conf": (text.encode(), 0.0)})
     with contextlib.suppress(ConfigError):
-        load(files, "/etc/nginx/nginx.conf", prefix="/etc/nginx", extra="", warn=lambda _: None)
+        load(
+            files,
+            "/etc/nginx/nginx.conf",
+            Pattern,
+            prefix="/etc/nginx",
+            extra="",
+            warn=lambda _: None,
+        )
 
 
 @given(st.text(alphabet="/.%2ef?#a é", max_size=20))

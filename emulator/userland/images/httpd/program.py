@@ -10,6 +10,7 @@ import re
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
+from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.images.httpd.core.config import ROOT, load
 from podwire.emulator.userland.images.httpd.core.site import Answer, Asked, FilePart, Forward, Site
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError
@@ -275,7 +276,7 @@ def program(version: str) -> Program:
             path = words[words.index("-f") + 1]
             path = path if path.startswith("/") else f"{ROOT}/{path}"
         try:
-            config = load(ctx.files, path)
+            config = load(ctx.files, path, Pattern)
         except ConfigError as error:
             ctx.print_error(str(error))
             return 1

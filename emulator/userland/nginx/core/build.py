@@ -27,6 +27,8 @@ from podwire.emulator.userland.nginx.core.values import Values
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.base.patterns import Compiler
+
 _LISTEN_OPTIONS: Final = re.compile(
     r"(default_server|default|reuseport|deferred|bind|ipv6only=(on|off)|so_keepalive=.+"
     r"|(backlog|rcvbuf|sndbuf|fastopen|setfib)=\w+)"
@@ -47,7 +49,7 @@ class _Builder:
             name = directive.args[1].removeprefix("$")
             if not directive.args[1].startswith("$"):
                 raise directive.error(f'invalid variable name "{directive.args[1]}"')
-            config.maps[name] = Map.parse(directive)
+            config.maps[name] = Map.parse(directive, config.compiler)
             self._values.defined.add(name)
             self._values.use(directive, directive.args[0])
         for directive in config.http.own.get("log_format", []):
@@ -225,7 +227,13 @@ class _Builder:
 
 
 def load(
-    files: Files, path: str, *, prefix: str, extra: str, warn: Callable[[str], None]
+    files: Files,
+    path: str,
+    compiler: Compiler,
+    *,
+    prefix: str,
+    extra: str,
+    warn: Callable[[str], None],
 ) -> Config:
     """Read the configuration ``path``; raises ConfigError if nginx would refuse it.
 
@@ -238,7 +246,9 @@ def load(
         raise ConfigError('no "events" section in configuration')
     _check_user(files, main)
     http = main.own.get("http")
-    config = Config(prefix, main, Scope((http[0].block or ()) if http else (), main), reader.texts)
+    config = Config(
+        prefix, main, Scope((http[0].block or ()) if http else (), main), reader.texts, compiler
+    )
     _Builder(config, warn).build()
     size, sockets = worker_connections(config), len(config.sockets)
     if size <= sockets:

@@ -15,7 +15,7 @@ from podwire.emulator.userland.nginx.core.upstream import FAIL_TIMEOUT_S, MAX_FA
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from podwire.emulator.base.patterns import Pattern
+    from podwire.emulator.base.patterns import Compiler, Pattern
     from podwire.emulator.userland.nginx.core.maps import Map
     from podwire.emulator.userland.nginx.core.syntax import ConfigError, Directive
 
@@ -76,6 +76,7 @@ class Config:
     main: Scope
     http: Scope
     texts: Mapping[str, str]
+    compiler: Compiler
     servers: list[Server] = field(default_factory=list)
     listens: dict[Listen, list[Server]] = field(default_factory=dict)
     groups: dict[str, Directive] = field(default_factory=dict)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     import re
     from collections.abc import Mapping, Sequence
 
-    from podwire.emulator.base.patterns import Pattern
+    from podwire.emulator.base.patterns import Compiler, Pattern
     from podwire.emulator.userland.nginx.core.syntax import Directive
 
 
@@ -42,7 +42,7 @@ class Map(NamedTuple):
     hostnames: bool
 
     @classmethod
-    def parse(cls, directive: Directive) -> Map:
+    def parse(cls, directive: Directive, compiler: Compiler) -> Map:
         """The map of a ``map`` block."""
         exact: dict[str, str] = {}
         patterns: list[tuple[Pattern, str]] = []
@@ -59,7 +59,7 @@ class Map(NamedTuple):
             elif key.startswith("~"):
                 text = key[1:].removeprefix("*")
                 try:
-                    found = pattern(text, ignore_case=key.startswith("~*"))
+                    found = pattern(compiler, text, ignore_case=key.startswith("~*"))
                 except UsageError as error:
                     raise each.error(str(error)) from None
                 patterns.append((found, value))

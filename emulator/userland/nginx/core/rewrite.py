@@ -59,7 +59,7 @@ class Rewriter:
 
     def _rewrite(self, text: str, replacement: str, flag: str = "") -> Outcome | None:
         visit = self._visit
-        match = pattern(text).search(visit.uri)
+        match = pattern(visit.site.config.compiler, text).search(visit.uri)
         if match is None:
             return None
         redirect = flag in ("redirect", "permanent") or replacement.startswith(ABSOLUTE)
@@ -108,7 +108,7 @@ class Rewriter:
         operator, text = rest
         if operator.endswith("="):
             return (value == visit.fill(text)) == (operator == "=")
-        match = pattern(text, ignore_case="*" in operator).search(value)
+        match = pattern(visit.site.config.compiler, text, ignore_case="*" in operator).search(value)
         if match is not None:
             visit.capture(match)
         return (match is not None) != operator.startswith("!")

@@ -7,10 +7,11 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.patterns import Pattern
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from podwire.emulator.base.patterns import Compiler, Pattern
 
 _VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+)|(.?))", re.ASCII | re.DOTALL)
 _UNCLOSED = re.compile(r"\$\{(\w+)", re.ASCII)
@@ -64,11 +65,11 @@ def template(text: str) -> Template:
 
 
 @functools.lru_cache(maxsize=256)
-def pattern(text: str, *, ignore_case: bool = False) -> Pattern:
+def pattern(compiler: Compiler, text: str, *, ignore_case: bool = False) -> Pattern:
     """A regular expression of PCRE; raises UsageError if Python's cannot read it."""
     try:
         own = _END.sub(r"\\Z", _GROUP.sub("(?P<", text))
-        return Pattern(own, re.IGNORECASE if ignore_case else re.NOFLAG)
+        return compiler(own, re.IGNORECASE if ignore_case else re.NOFLAG)
     except (re.error, OverflowError, RecursionError) as error:
         what = getattr(error, "msg", str(error))
         what = _PCRE_ERRORS.get(what, what)

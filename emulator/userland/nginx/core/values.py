@@ -112,7 +112,7 @@ class Values:
     def regex(self, directive: Directive, text: str, *, ignore_case: bool = False) -> Pattern:
         """A regular expression, whose named groups are variables."""
         try:
-            found = pattern(text, ignore_case=ignore_case)
+            found = pattern(self._config.compiler, text, ignore_case=ignore_case)
         except UsageError as error:
             raise directive.error(str(error)) from None
         self.defined |= set(found.groupindex)

@@ -8,13 +8,13 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.images.httpd.core.directives import DIRECTIVES, MISSING, MODULES
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError, Directive, parse
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from podwire.emulator.base.patterns import Compiler
     from podwire.emulator.userland.workloads.context import Files
 
 ROOT: Final = "/usr/local/apache2"
@@ -66,10 +66,10 @@ class Section(NamedTuple):
     is_regex: bool
     settings: tuple[Setting, ...]
 
-    def matches(self, text: str) -> bool:
+    def matches(self, text: str, compiler: Compiler) -> bool:
         """Whether it holds for a path, a file's name or a URL's path."""
         if self.is_regex:
-            return Pattern(self.pattern).search(text) is not None
+            return compiler(self.pattern, re.NOFLAG).search(text) is not None
         if any(each in self.pattern for each in "*?["):
             return fnmatch.fnmatchcase(text, self.pattern)
         if self.kind == "files":
@@ -101,6 +101,7 @@ class Server:
 class Config:
     """The whole configuration."""
 
+    compiler: Compiler
     root: str = ROOT
     listens: list[tuple[str, int]] = field(default_factory=list)
     main: Server = field(default_factory=Server)
@@ -120,15 +121,15 @@ def last(settings: Iterable[Setting], name: str, default: tuple[str, ...] = ()) 
     return found
 
 
-def load(files: Files, path: str) -> Config:
+def load(files: Files, path: str, compiler: Compiler) -> Config:
     """Read a configuration; raises ConfigError with the server's own lines."""
-    return _Loader(files).load(path)
+    return _Loader(files, compiler).load(path)
 
 
 class _Loader:
-    def __init__(self, files: Files) -> None:
+    def __init__(self, files: Files, compiler: Compiler) -> None:
         self._files = files
-        self._config = Config()
+        self._config = Config(compiler)
         self._modules = {"core"}
         self._defined: dict[str, str] = {}
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
-from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.images.httpd.core.config import Setting, last
 from podwire.emulator.userland.images.httpd.core.pages import REASONS, error_page, listing
 from podwire.emulator.userland.workloads.web_site import byte_range, path_of, type_of
@@ -152,7 +151,9 @@ class Site:
         for name, args in server.settings:
             if name in ("alias", "scriptalias") and (to := _mapped(path, args)) is not None:
                 return to
-            if name == "aliasmatch" and (match := Pattern(args[0]).search(path)):
+            if name == "aliasmatch" and (
+                match := self._config.compiler(args[0], re.NOFLAG).search(path)
+            ):
                 return match.expand(re.sub(r"\$(\d)", r"\\\1", args[1]))
         root = server.last("documentroot", self._config.path("htdocs"))
         return f"{root.rstrip('/')}{path}"
@@ -162,7 +163,11 @@ class Site:
         plain = target.rstrip("/") or "/"
         texts = {"directory": plain, "files": posixpath.basename(plain), "location": path}
         order = {"directory": 0, "files": 1, "location": 2}
-        found = [each for each in server.sections if each.matches(texts[each.kind])]
+        found = [
+            each
+            for each in server.sections
+            if each.matches(texts[each.kind], self._config.compiler)
+        ]
         found.sort(
             key=lambda each: (
                 order[each.kind],
@@ -182,7 +187,7 @@ class Site:
                 status = int(word) if word.isdigit() else _REDIRECTIONS[word.lower()]
                 args = tuple(args_left)
             if name == "redirectmatch":
-                match = Pattern(args[0]).search(path)
+                match = self._config.compiler(args[0], re.NOFLAG).search(path)
                 to = match and match.expand(re.sub(r"\$(\d)", r"\\\1", args[1]))
             else:
                 to = _mapped(path, (args[0], args[1] if len(args) > 1 else ""))
