@@ -1,24 +1,32 @@
-"""aiohttp's client and server over the emulated network."""
+"""The adapter to aiohttp: its client and server over the emulated network, and exact responses.
+
+This is the only module that uses private parts of aiohttp, hence the upper bound on its version.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import socket
 import ssl
+import sys
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from aiohttp import ClientConnectorError, web
+from aiohttp import ClientConnectorError, HttpVersion, HttpVersion11, hdrs, web
 from aiohttp.client_exceptions import ClientConnectorCertificateError, ClientConnectorDNSError
 from aiohttp.client_exceptions import ClientConnectorSSLError as ConnectorSSLError
 from aiohttp.connector import BaseConnector
 from aiohttp.helpers import ceil_timeout
 
 from podwire.emulator.base.tls.webhooks import trusting
+from podwire.emulator.base.usage import current_usage
 
 if TYPE_CHECKING:
-    import asyncio
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Awaitable, Callable
     from typing import Protocol, TypeVar
 
+    from aiohttp.abc import AbstractStreamWriter
     from aiohttp.client import ClientTimeout
     from aiohttp.client_proto import ResponseHandler
     from aiohttp.client_reqrep import ClientRequest
@@ -26,6 +34,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
+    Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+    ErrorPage = Callable[[web.BaseRequest, int], web.StreamResponse]
     P = TypeVar("P", bound=asyncio.BaseProtocol)
 
     class Dialer(Protocol):
@@ -43,6 +53,13 @@ if TYPE_CHECKING:
             ssl: ssl.SSLContext | None = None,
             server_hostname: str | None = None,
         ) -> tuple[asyncio.Transport, P]: ...
+
+
+# nginx's keepalive_timeout; other servers close no earlier.
+KEEPALIVE_S = 65.0
+# After the client has half-closed a connection, requests that it sent before are still accepted for
+# this time.
+HALF_CLOSE_S = 0.05
 
 
 class StackConnector(BaseConnector):
@@ -140,3 +157,148 @@ class StackSite(web.BaseSite):
         )
         self._server = server
         self._port = server.address[1]
+
+
+class _Protocol(web.RequestHandler):
+    """aiohttp's protocol, with the program's own error page for requests that cannot be parsed."""
+
+    __slots__ = ("_error_page", "at_eof", "on_close")
+
+    _error_page: ErrorPage
+    at_eof: bool
+    # Called once, when the client closes or resets the connection.
+    on_close: Callable[[], None] | None
+
+    async def start(self) -> None:
+        """Handle requests, unless the connection was lost before this task began."""
+        if self._manager is not None:
+            await super().start()
+
+    def eof_received(self) -> bool:  # type: ignore[override]  # asyncio takes a bool here
+        """Keep the connection open: like nginx, still answer a client that has half-closed it.
+
+        asyncio's TLS always closes such a connection.
+        """
+        self._client_closed()
+        if self.transport is None or self.transport.get_extra_info("ssl_object") is not None:
+            return False
+        self._loop.call_later(HALF_CLOSE_S, self._no_more_requests)
+        return True
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._client_closed()
+        super().connection_lost(exc)
+
+    def _client_closed(self) -> None:
+        self.at_eof = True
+        notify, self.on_close = self.on_close, None
+        if notify is not None:
+            notify()
+
+    def _no_more_requests(self) -> None:
+        """Close now if idle (``close`` would only end the task), else after pending responses."""
+        if self._waiter is not None:
+            self.force_close()
+        else:
+            self.close()
+
+    def handle_error(
+        self,
+        request: web.BaseRequest,
+        status: int = 500,
+        exc: BaseException | None = None,
+        message: str | None = None,
+    ) -> web.StreamResponse:
+        self.keep_alive(False)
+        # aiohttp treats requests that it cannot parse as HTTP/1.0; real servers answer in HTTP/1.1.
+        respond_in(request, HttpVersion11)
+        return self._error_page(request, status)
+
+
+def _counted(handler: Handler) -> Handler:
+    """Account the handler's CPU time: from Python 3.12, aiohttp bypasses the task factory."""
+
+    async def handle(request: web.BaseRequest) -> web.StreamResponse:
+        return await handler(request)
+
+    usage = current_usage()
+    return handler if usage is None else lambda request: usage.counting(handle(request))
+
+
+class PodServer(web.Server):
+    """The protocol factory of an HTTP server in a pod."""
+
+    def __init__(self, handler: Handler, error_page: ErrorPage) -> None:
+        super().__init__(handler if sys.version_info < (3, 12) else _counted(handler))
+        self._error_page = error_page
+
+    def __call__(self) -> web.RequestHandler:
+        protocol = _Protocol(
+            self,
+            loop=self._loop,
+            access_log=None,  # type: ignore[arg-type]  # None is "no access log" to aiohttp
+            keepalive_timeout=KEEPALIVE_S,
+        )
+        protocol._error_page = self._error_page
+        protocol.at_eof = False
+        protocol.on_close = None
+        return protocol
+
+
+class ClientClosedError(Exception):
+    """The client closed or reset its side of the connection before the response was complete."""
+
+
+@contextlib.asynccontextmanager
+async def while_connected(request: web.BaseRequest) -> AsyncIterator[None]:
+    """Cancel the block and raise ClientClosedError when the client closes its connection."""
+    protocol = request.protocol
+    assert isinstance(protocol, _Protocol)
+    if protocol.at_eof:
+        raise ClientClosedError
+    scope = asyncio.timeout(None)
+    try:
+        async with scope:
+            protocol.on_close = partial(scope.reschedule, 0)
+            yield
+    except TimeoutError:
+        if scope.expired():
+            raise ClientClosedError from None
+        raise
+    finally:
+        protocol.on_close = None
+
+
+class Response(web.Response):
+    """A response without aiohttp's default Server and Content-Type headers."""
+
+    async def _prepare_headers(self) -> None:
+        added = [name for name in (hdrs.SERVER, hdrs.CONTENT_TYPE) if name not in self.headers]
+        await super()._prepare_headers()
+        for name in added:
+            self.headers.popall(name, None)
+
+
+class ExactResponse(web.StreamResponse):
+    """An HTTP/1.1 response with exactly the given headers."""
+
+    def __init__(self, status: int, reason: str, *, keep_alive: bool) -> None:
+        super().__init__(status=status, reason=reason)
+        self._keep_alive = keep_alive
+
+    async def _start(self, request: web.BaseRequest) -> AbstractStreamWriter:
+        self._req = request
+        writer = self._payload_writer = request._payload_writer
+        if "Transfer-Encoding" in self.headers and not self._must_be_empty_body:
+            writer.enable_chunking()
+        await writer.write_headers(f"HTTP/1.1 {self.status} {self.reason}", self._headers)
+        return writer
+
+
+def respond_in(request: web.BaseRequest, version: HttpVersion) -> HttpVersion:
+    """Set the HTTP version of the response and return that of the request.
+
+    Call it before reading ``request.version``, which aiohttp caches.
+    """
+    received, request._version = request._version, version
+    return received

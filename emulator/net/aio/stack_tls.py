@@ -56,5 +56,5 @@ class TlsAccepting(asyncio.Protocol):
         protocol = self._factory()
         secure.set_protocol(protocol)
         protocol.connection_made(secure)
-        for data in self._early:
-            protocol.data_received(data)
+        if self._early:  # in one call: the protocol may replace itself
+            protocol.data_received(b"".join(self._early))

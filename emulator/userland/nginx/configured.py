@@ -1,4 +1,4 @@
-"""nginx with a configuration of its own: connections, proxied requests and logs."""
+"""nginx with a custom configuration: requests, proxying and logs."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
-from multidict import CIMultiDict
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.webhooks import trusting
+from podwire.emulator.net.aio.stack_http import ClientClosedError, while_connected
+from podwire.emulator.userland.nginx import connections
 from podwire.emulator.userland.nginx.core.answer import (
     NO_ANSWER,
     Answer,
     Attempt,
-    FilePart,
     Forward,
 )
 from podwire.emulator.userland.nginx.core.capacity import Bodies, Connections
@@ -31,16 +31,14 @@ from podwire.emulator.userland.shell.http import (
     Exchange,
     ShortBodyError,
 )
-from podwire.emulator.userland.workloads.httpd import ClientClosedError, peer_of, while_connected
 from podwire.emulator.userland.workloads.web_site import PART_BYTES
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import AsyncIterator, Mapping
 
-    from aiohttp.abc import AbstractStreamWriter
-
     from podwire.emulator.userland.nginx.core.config import Server
+    from podwire.emulator.userland.nginx.core.request_head import RequestHead
     from podwire.emulator.userland.nginx.core.visit import Visit
     from podwire.emulator.userland.shell.http import Head
     from podwire.emulator.userland.workloads.context import ByteSink, ContainerContext
@@ -56,27 +54,9 @@ _REPEATABLE: Final = frozenset(("GET", "HEAD", "PUT", "DELETE", "OPTIONS", "TRAC
 _LEVELS: Final = ("debug", "info", "notice", "warn", "error", "crit", "alert", "emerg")
 
 
-class _Response(web.StreamResponse):
-    """A response with exactly the headers that nginx would send, always of HTTP/1.1."""
-
-    async def _start(self, request: web.BaseRequest) -> AbstractStreamWriter:
-        self._req = request
-        writer = self._payload_writer = request._payload_writer
-        if "Transfer-Encoding" in self.headers and not self._must_be_empty_body:
-            writer.enable_chunking()
-        await writer.write_headers(f"HTTP/1.1 {self.status} {self.reason}", self._headers)
-        return writer
-
-
 def write_line(sink: ByteSink, line: str) -> None:
     """Write a line that may contain bytes that are not UTF-8."""
     sink.write(line.encode("utf-8", "surrogateescape") + b"\n")
-
-
-def _printable(value: str) -> str:
-    """A header's value that aiohttp can send: it refuses line ends and bytes that are no text."""
-    text = value.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
-    return text.replace("\r", " ").replace("\n", " ").replace("\0", " ")
 
 
 class _UpstreamError(Exception):
@@ -120,36 +100,56 @@ class ConfiguredSite:
 
     # -- requests ------------------------------------------------------------------------------
 
-    def _request(self, request: web.BaseRequest) -> Request:
-        transport = request.transport
+    def _visit(
+        self, head: RequestHead, transport: asyncio.BaseTransport | None, body_bytes: int = 0
+    ) -> Visit:
         here = (transport.get_extra_info("sockname") if transport else None) or ("", 80)
-        client = peer_of(request)
+        peer = (transport.get_extra_info("peername") if transport else None) or ("", 0)
+        client = (str(peer[0]), int(peer[1]))
         number = self._connections.pop(client, 0)
         if not number:
             self._count = number = self._count + 1
         self._connections[client] = number
         if len(self._connections) > MAX_NUMBERED_CONNECTIONS:
             del self._connections[next(iter(self._connections))]
-        version = request.version
-        return Request(
-            method=request.method,
-            target=request.raw_path,
-            protocol=f"HTTP/{version.major}.{version.minor}",
-            headers=tuple(
-                (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
-                for name, value in request.raw_headers
-            ),
+        request = Request(
+            method=head.method,
+            target=head.target,
+            protocol=head.protocol,
+            headers=head.headers,
             client=client,
             server=(str(here[0]), int(here[1])),
             connection=number,
             identifier=self._ctx.rng.randbytes(16).hex(),
-            keep_alive=request.keep_alive,
-            body_bytes=request.content_length or 0,
+            keep_alive=head.keep_alive,
+            body_bytes=body_bytes,
             tls=_tls_of(transport),
         )
+        return self._site.visit(request, self._ctx.clock.time())
+
+    def serve(self, head: RequestHead, transport: asyncio.Transport) -> bool:
+        """Respond to a request; return False if that needs streaming."""
+        if not self._table.acquire():
+            return False
+        self._site.open += 1
+        try:
+            visit = self._visit(head, transport)
+            answer = _begin(visit)
+        finally:
+            self._site.open -= 1
+            self._table.release()
+        if not isinstance(answer, Answer) or not (
+            encoded := connections.encode(head.method, answer, self._ctx.files)
+        ):
+            self._site.requests -= 1  # ``handle`` counts it
+            return False
+        visit.head_bytes, visit.sent_bytes = _head_bytes(answer), len(encoded[1])
+        self._log(visit)
+        connections.write(transport, encoded, answer)
+        return True
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer one request; without a free entry in the table, reset its connection."""
+        """Stream a response; without a free entry in the table, reset its connection."""
         if not self._table.acquire():
             line = f"{error_time(self._ctx.clock.time())} [alert] 7#7: {self._table.shortage}"
             self._write(self._site.error_log(), line)
@@ -161,13 +161,10 @@ class ConfiguredSite:
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         self._site.open += 1
-        visit = self._site.visit(self._request(request), self._ctx.clock.time())
+        head = connections.head_of(request)
+        visit = self._visit(head, request.transport, request.content_length or 0)
         try:
-            try:
-                outcome = visit.begin()
-            except UsageError as error:  # of a regular expression
-                visit.log_error(str(error))
-                outcome = visit.fail(500)
+            outcome = _begin(visit)
             # The answer to an error may come from another server, and that may fail as well.
             while isinstance(outcome, Forward):
                 watch = while_connected if outcome.ends_with_client else contextlib.nullcontext
@@ -176,9 +173,11 @@ class ConfiguredSite:
                 if isinstance(found, web.StreamResponse):
                     return found
                 outcome = found
-            return await self._send(request, visit, outcome, self._content(outcome))
+            return await self._send(
+                request, visit, outcome, connections.content(outcome, self._ctx.files)
+            )
         except ClientClosedError:
-            return _close(request, web.StreamResponse())
+            return _close(request)
         finally:
             self._site.open -= 1
             self._bodies.drop(visit.body)
@@ -188,25 +187,13 @@ class ConfiguredSite:
 
     def page(self, request: web.BaseRequest, status: int) -> web.StreamResponse:
         """The error page for a request that could not be parsed."""
-        visit = self._site.visit(
-            self._request(request)._replace(keep_alive=False), self._ctx.clock.time()
-        )
+        head = connections.head_of(request)._replace(keep_alive=False)
+        visit = self._visit(head, request.transport)
         answer = visit.fail(status)
         assert isinstance(answer, Answer)
-        body = answer.body if isinstance(answer.body, bytes) else b""
-        visit.sent_bytes = len(body)
+        visit.sent_bytes = len(answer.body) if isinstance(answer.body, bytes) else 0
         self._log(visit)
-        headers = CIMultiDict(answer.headers)
-        return web.Response(status=status, reason=answer.reason, headers=headers, body=body)
-
-    async def _content(self, answer: Answer) -> AsyncIterator[bytes]:
-        body = answer.body
-        if isinstance(body, FilePart):
-            for offset in range(body.begin, body.end, PART_BYTES):
-                size = min(PART_BYTES, body.end - offset)
-                yield self._ctx.files.read_part(body.path, offset, size)
-        elif body:
-            yield body
+        return connections.error_response(answer)
 
     async def _send(
         self,
@@ -215,23 +202,15 @@ class ConfiguredSite:
         answer: Answer,
         body: AsyncIterator[bytes],
     ) -> web.StreamResponse:
-        response = _Response(status=answer.status, reason=answer.reason)
-        if answer.status == NO_ANSWER:
-            return _close(request, response)
-        for name, value in answer.headers:
-            response.headers.add(name, _printable(value))
-        if answer.keep_alive:
-            response._keep_alive = True
-        else:
-            response.force_close()
-        visit.head_bytes = sum(len(name) + len(value) + 4 for name, value in answer.headers) + 20
-        await response.prepare(request)
-        if visit.request.method != "HEAD" and answer.status not in (204, 304):
+        async def counted() -> AsyncIterator[bytes]:
             async for data in body:
                 visit.sent_bytes += len(data)
-                await response.write(data)
-        await response.write_eof()
-        return response
+                yield data
+
+        if answer.status == NO_ANSWER:
+            return _close(request)
+        visit.head_bytes = _head_bytes(answer)
+        return await connections.stream(request, answer, counted())
 
     # -- proxied requests ----------------------------------------------------------------------
 
@@ -321,7 +300,9 @@ class ConfiguredSite:
             attempt.connected = f"{clock.time() - began_s:.3f}"
             doing = "reading response header from upstream"
             async with asyncio.timeout(forward.read_s):
-                headers = [(name, _printable(value)) for name, value in request_headers(visit)]
+                headers = [
+                    (name, connections.printable(value)) for name, value in request_headers(visit)
+                ]
                 body = visit.body if forward.send_body else b""
                 await exchange.send(
                     forward.method, forward.target, headers, body, version=forward.version
@@ -404,8 +385,21 @@ class ConfiguredSite:
                 files.write(path, line.encode("utf-8", "surrogateescape") + b"\n", append=True)
 
 
-def _close(request: web.BaseRequest, response: web.StreamResponse) -> web.StreamResponse:
-    """Close the client's connection; the response is never sent."""
+def _begin(visit: Visit) -> Answer | Forward:
+    try:
+        return visit.begin()
+    except UsageError as error:  # of a regular expression
+        visit.log_error(str(error))
+        return visit.fail(500)
+
+
+def _head_bytes(answer: Answer) -> int:
+    return sum(len(name) + len(value) + 4 for name, value in answer.headers) + 20
+
+
+def _close(request: web.BaseRequest) -> web.StreamResponse:
+    """Close the client's connection; the returned response is never sent."""
+    response = web.StreamResponse()
     response.force_close()
     if request.transport is not None:
         request.transport.close()

@@ -10,6 +10,7 @@ import os
 import weakref
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.nginx.connections import ClientConnections
 from podwire.emulator.userland.nginx.default_site import DefaultSite
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
 from podwire.emulator.userland.nginx.pages import error_time, numbers_of
@@ -23,8 +24,8 @@ if TYPE_CHECKING:
     from aiohttp import web
 
     from podwire.emulator.userland.nginx.configured import ConfiguredSite
+    from podwire.emulator.userland.nginx.core.request_head import RequestHead
     from podwire.emulator.userland.workloads.context import ContainerContext, Files, Program
-    from podwire.emulator.userland.workloads.plain_gets import PlainGet
 
 COMMAND: Final = ("nginx", "-g", "daemon off;")
 CONFIG: Final = "/etc/nginx/nginx.conf"
@@ -41,7 +42,7 @@ _prepared: Final[weakref.WeakSet[Files]] = weakref.WeakSet()
 class Master:
     """A running nginx; ``nginx -s`` finds it by the container's files."""
 
-    __slots__ = ("_config", "_extra", "_service", "_site", "_version", "ctx")
+    __slots__ = ("_clients", "_config", "_extra", "_service", "_site", "_version", "ctx")
 
     running: Final[weakref.WeakKeyDictionary[Files, Master]] = weakref.WeakKeyDictionary()
     # Set when one listens, for the command that has started it.
@@ -57,11 +58,13 @@ class Master:
         self._config = config
         self._extra = extra
         self._site: DefaultSite | ConfiguredSite = DefaultSite(ctx, version)
-        self._service = HttpService(ctx.network, self._handle, self._error_page, plain=self._plain)
+        self._clients = ClientConnections(self._serve)
+        self._service = HttpService(
+            ctx.network, self._handle, self._error_page, protocol=self._clients.accept
+        )
 
-    def _plain(self, request: PlainGet, client: str) -> bytes | None:
-        site = self._site
-        return site.answer_plain(request, client) if isinstance(site, DefaultSite) else None
+    def _serve(self, head: RequestHead, transport: asyncio.Transport) -> bool:
+        return self._site.serve(head, transport)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         return await self._site.handle(request)
@@ -126,6 +129,7 @@ class Master:
         finally:
             if self.running.get(files) is self:
                 del self.running[files]
+            self._clients.close()
             await self._service.close()
         return 0
 

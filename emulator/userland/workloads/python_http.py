@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import HttpVersion10
 
+from podwire.emulator.net.aio.stack_http import respond_in
 from podwire.emulator.userland.workloads.httpd import Response, peer_of
 from podwire.emulator.userland.workloads.web_site import MONTHS
 
@@ -54,13 +55,12 @@ def respond(
     reason: str | None = None,
 ) -> web.Response:
     """A response after which the connection closes; the request is logged to standard error."""
-    # aiohttp answers in the version of the request, and remembers it once ``version`` was read.
-    asked, request._version = request._version, HttpVersion10
+    version = respond_in(request, HttpVersion10)
     moment = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
     ctx.print_error(
         f"{peer_of(request)[0]} - - "
         f"[{moment:%d}/{MONTHS[moment.month - 1]}/{moment:%Y %H:%M:%S}] "
-        f'"{request.method} {request.raw_path} HTTP/{asked.major}.{asked.minor}" {status} -'
+        f'"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}" {status} -'
     )
     response = Response(status=status, reason=reason, headers=headers, body=body)
     response.force_close()

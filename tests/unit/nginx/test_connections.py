@@ -1,4 +1,4 @@
-"""Requests that are answered before aiohttp sees them: nobody can tell."""
+"""Responses and logs are the same whether nginx serves a request immediately or streams it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from podwire.emulator.net.aio.stack_http import KEEPALIVE_S
+from podwire.emulator.userland.nginx.configured import ConfiguredSite
+from podwire.emulator.userland.nginx.connections import MAX_WRITE_BYTES
 from podwire.emulator.userland.nginx.default_site import DOCUMENT_ROOT, DefaultSite
-from podwire.emulator.userland.workloads import httpd, plain_gets
 from tests.support.nginx_answers import Pod
 
 if TYPE_CHECKING:
@@ -22,14 +24,39 @@ GET = b"GET / HTTP/1.1\r\nHost: web\r\n\r\n"
 FILES = {
     f"{DOCUMENT_ROOT}/a/b.css": "b {}",
     f"{DOCUMENT_ROOT}/empty": "",
-    f"{DOCUMENT_ROOT}/large": "x" * (plain_gets.MAX_BODY_BYTES + 10),
-    f"{DOCUMENT_ROOT}/largest-plain": "x" * plain_gets.MAX_BODY_BYTES,
+    f"{DOCUMENT_ROOT}/large": "x" * MAX_WRITE_BYTES,
+    f"{DOCUMENT_ROOT}/largest-plain": "x" * (MAX_WRITE_BYTES - 1000),
 }
-TARGETS = ["/", "/?a=b", "/a", "/a/", "/a/b.css", "/a/../a//b%2Ecss", "/empty", "/large", "/../x"]
+SERVER = f"""server {{
+    listen 80; root {DOCUMENT_ROOT}; add_header X-Target $request_uri;
+    access_log /dev/stdout;
+    location = /status {{ stub_status; }}
+    location = /drop {{ return 444; }}
+    location = /moved {{ return 302 /a; }}
+    location = /proxied {{ proxy_pass http://127.0.0.1/a/b.css; }}
+}}"""
+SITES = {DefaultSite: FILES, ConfiguredSite: FILES | {"/etc/nginx/conf.d/default.conf": SERVER}}
+TARGETS = [
+    "/status",
+    "/drop",
+    "/moved",
+    "/proxied",
+    "/a%0D%0Ab",
+    "/",
+    "/?a=b",
+    "/a",
+    "/a/",
+    "/a/b.css",
+    "/a/../a//b%2Ecss",
+    "/empty",
+    "/large",
+    "/../x",
+]
 HEADERS = [
     *("Host: web", "User-Agent: a b", "user-agent: c", "Referer: http://a/", "Accept: */*"),
     *("Connection: close", "Connection: Keep-Alive", "Connection: upgrade", "Referer:  x "),
     *("X-Forwarded-For: 10.0.0.1", "Range: bytes=1-2", "Content-Length: 0", "User-Agent: é"),
+    *("Cookie: a=b", "Sec-Fetch-Mode: navigate", "If-None-Match: *", "Expect: 100-continue"),
 ]
 
 
@@ -57,9 +84,9 @@ async def _talk(pod: Pod, requests: list[bytes]) -> list[tuple[bytes, bool]]:
     return answers
 
 
-def _told(requests: list[bytes]) -> tuple[object, ...]:
+def _observed(site: type, requests: list[bytes]) -> tuple[object, ...]:
     with contextlib.closing(Pod()) as pod:
-        pod.run(FILES)
+        pod.run(SITES[site])
         answers = pod.loop.run_until_complete(_talk(pod, requests))
         pod.stop()
         return answers, pod.out.text, pod.err.text
@@ -67,44 +94,52 @@ def _told(requests: list[bytes]) -> tuple[object, ...]:
 
 @st.composite
 def requests(draw: st.DrawFn) -> bytes:
-    line = f"GET {draw(st.sampled_from(TARGETS))} HTTP/1.{draw(st.sampled_from('110'))}"
+    method = draw(st.sampled_from(["GET", "GET", "HEAD"]))
+    line = f"{method} {draw(st.sampled_from(TARGETS))} HTTP/1.{draw(st.sampled_from('110'))}"
     headers = draw(st.lists(st.sampled_from(HEADERS), max_size=2))
     return "\r\n".join((line, *draw(st.sampled_from([HEADERS[:1], []])), *headers, "\r\n")).encode()
 
 
-@given(st.lists(requests(), min_size=1, max_size=3))
-@example([GET, GET + GET, GET])
-@example([GET.replace(b"web", b"web\r\nUser-Agent: a\r\nUser-Agent: b")])
-@example([GET, GET[:9], GET[9:]])
-@example([GET.replace(b"1.1", b"1.0"), GET])
-@example([GET.replace(b" / ", f" {target} ".encode()) for target in TARGETS[4:]])
-@example([GET.replace(b"web", f"web\r\n{header}".encode()) for header in HEADERS[1::2]])
-def test_answers_and_logs_are_those_of_aiohttps_way(sent: list[bytes]) -> None:
+@pytest.mark.parametrize("site", SITES)
+@given(sent=st.lists(requests(), min_size=1, max_size=3))
+@example(sent=[GET, GET + GET, GET])
+@example(sent=[GET.replace(b"web", b"web\r\nUser-Agent: a\r\nUser-Agent: b")])
+@example(sent=[GET, GET[:9], GET[9:]])
+@example(sent=[GET.replace(b"1.1", b"1.0"), GET])
+@example(sent=[GET.replace(b" / ", f" {target} ".encode()) for target in TARGETS[4:]])
+@example(sent=[GET.replace(b" / ", b" /%s " % name) for name in (b"status", b"proxied", b"status")])
+@example(sent=[GET.replace(b"web", f"web\r\n{header}".encode()) for header in HEADERS[1::2]])
+def test_responses_and_logs_equal_the_streamed_ones(site: type, sent: list[bytes]) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(DefaultSite, "answer_plain", lambda *_: None)
-        wanted = _told(sent)
-    assert _told(sent) == wanted
+        patch.setattr(site, "serve", lambda *_: False)
+        wanted = _observed(site, sent)
+    assert _observed(site, sent) == wanted
 
 
-def test_a_plain_get_does_not_reach_aiohttp(pod: Pod, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(DefaultSite, "handle")
-    answers = pod.loop.run_until_complete(_talk(pod, [GET, GET]))
-    assert [b"Welcome to nginx" in answer for answer, _ in answers] == [True, True]
+@pytest.mark.parametrize("site", SITES)
+def test_every_site_serves_static_files_without_aiohttp(
+    site: type, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(site, "handle")
+    browser = GET.replace(b"web", b"web\r\ncookie: a=b\r\nRange: bytes=1-2")
+    sent = [GET, browser, GET.replace(b"GET", b"HEAD"), GET.replace(b" / ", b" /missing ")]
+    answers = _observed(site, sent)[0]
+    assert [answer.split()[1] for answer, _ in answers] == [b"200", b"206", b"200", b"404"]
 
 
 def test_a_connection_is_closed_when_it_has_been_idle_or_nginx_ends(pod: Pod) -> None:
     async def open_for_s() -> float:
         reader, writer = await pod.network.open_connection("127.0.0.1", 80)
         with contextlib.closing(writer):
-            await asyncio.sleep(httpd.KEEPALIVE_S - 1)
+            await asyncio.sleep(KEEPALIVE_S - 1)
             writer.write(GET)
             asked_at = pod.loop.time()
             assert b"Welcome to nginx" in await reader.read()
             return pod.loop.time() - asked_at
 
-    assert pod.loop.run_until_complete(open_for_s()) == pytest.approx(httpd.KEEPALIVE_S, abs=0.1)
+    assert pod.loop.run_until_complete(open_for_s()) == pytest.approx(KEEPALIVE_S, abs=0.1)
     second = pod.loop.create_task(open_for_s())
-    pod.loop.run_until_complete(asyncio.sleep(httpd.KEEPALIVE_S))
+    pod.loop.run_until_complete(asyncio.sleep(KEEPALIVE_S))
     pod.stop()
     assert pod.loop.run_until_complete(second) < 2
 
@@ -137,6 +172,6 @@ def test_aiohttp_works_for_the_server_and_not_for_who_has_sent_the_request(
     monkeypatch.setattr(DefaultSite, "handle", noting)
     with contextlib.closing(Pod()) as pod:
         contextvars.copy_context().run(start)
-        pod.loop.run_until_complete(_talk(pod, [GET, GET.replace(b"GET", b"HEAD")]))
+        pod.loop.run_until_complete(_talk(pod, [GET, GET.replace(b"GET", b"PUT")]))
         pod.stop()
     assert seen == ["nginx"]

@@ -1,0 +1,180 @@
+"""nginx's client connections: how every site receives requests and sends responses.
+
+A request without a body whose response fits in one write, such as a static file, a redirect or an
+error page, is served as soon as it arrives.  At the first request that needs streaming (a body, a
+large file, a proxied or pipelined request) or is malformed, aiohttp takes over the connection.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from typing import TYPE_CHECKING, Final, cast
+
+from aiohttp import web
+from multidict import CIMultiDict
+
+from podwire.emulator.net.aio.stack_http import KEEPALIVE_S, ExactResponse
+from podwire.emulator.userland.nginx.core.answer import NO_ANSWER, FilePart
+from podwire.emulator.userland.nginx.core.request_head import (
+    MAX_HEAD_BYTES,
+    RequestHead,
+    parse_head,
+)
+from podwire.emulator.userland.workloads.web_site import PART_BYTES
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+
+    from podwire.emulator.userland.nginx.core.answer import Answer
+    from podwire.emulator.userland.workloads.context import Files
+
+# Writing this much to an empty buffer never pauses a transport.
+MAX_WRITE_BYTES: Final = 32 * 1024
+
+
+def head_of(request: web.BaseRequest) -> RequestHead:
+    """Convert the head of a request that aiohttp parsed."""
+    headers = tuple(
+        (name.decode("latin-1"), value.decode("utf-8", "surrogateescape"))
+        for name, value in request.raw_headers
+    )
+    values = {name.lower(): value for name, value in reversed(headers)}
+    protocol = "HTTP/{}.{}".format(*request.version)
+    return RequestHead(
+        request.method, request.raw_path, protocol, headers, values, request.keep_alive
+    )
+
+
+def printable(value: str) -> str:
+    """Replace what a header value cannot contain: line ends, NUL and invalid UTF-8."""
+    text = value.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
+    return text.replace("\r", " ").replace("\n", " ").replace("\0", " ")
+
+
+def has_body(method: str, answer: Answer) -> bool:
+    """Report whether the body of a response is sent."""
+    return method != "HEAD" and answer.status not in (204, 304)
+
+
+def encode(method: str, answer: Answer, files: Files) -> tuple[bytes, bytes] | None:
+    """Return the head and body of a response, or None if it must be streamed."""
+    body = (answer.body or b"") if has_body(method, answer) else b""
+    size = body.end - body.begin if isinstance(body, FilePart) else len(body)
+    fields = [f"{name}: {value}" for name, value in answer.headers]
+    if not "".join(fields).isprintable():
+        fields = [*map(printable, fields)]
+    head = "\r\n".join((f"HTTP/1.1 {answer.status} {answer.reason}", *fields, "\r\n")).encode()
+    is_chunked = b"\ntransfer-encoding:" in head.lower()
+    if len(head) + size > MAX_WRITE_BYTES or is_chunked or answer.status == NO_ANSWER:
+        return None
+    try:
+        return head, files.read_part(body.path, body.begin, size) if isinstance(
+            body, FilePart
+        ) else body
+    except OSError:
+        return None
+
+
+async def content(answer: Answer, files: Files) -> AsyncIterator[bytes]:
+    """Yield the body of a response; a file is read while it is sent."""
+    body = answer.body
+    if isinstance(body, FilePart):
+        for offset in range(body.begin, body.end, PART_BYTES):
+            yield files.read_part(body.path, offset, min(PART_BYTES, body.end - offset))
+    elif body:
+        yield body
+
+
+async def stream(
+    request: web.BaseRequest, answer: Answer, body: AsyncIterator[bytes]
+) -> web.StreamResponse:
+    """Send a response through aiohttp."""
+    response = ExactResponse(answer.status, answer.reason, keep_alive=answer.keep_alive)
+    for name, value in answer.headers:
+        response.headers.add(name, printable(value))
+    await request.writer.drain()  # a client that does not read must not fill the buffer
+    await response.prepare(request)
+    if has_body(request.method, answer):
+        async for data in body:
+            await response.write(data)
+    await response.write_eof()
+    return response
+
+
+def error_response(answer: Answer) -> web.Response:
+    """Convert the error page for a request that could not be parsed."""
+    body = answer.body if isinstance(answer.body, bytes) else b""
+    headers = CIMultiDict(answer.headers)
+    return web.Response(status=answer.status, reason=answer.reason, headers=headers, body=body)
+
+
+class ClientConnections:
+    """The connections of one nginx that aiohttp has not taken over."""
+
+    __slots__ = ("open", "serve")
+
+    def __init__(self, serve: Callable[[RequestHead, asyncio.Transport], bool]) -> None:
+        """``serve`` responds to a request, or returns False if that needs streaming."""
+        self.serve = serve
+        self.open: dict[asyncio.Transport, None] = {}
+
+    def accept(self, streaming: Callable[[], asyncio.Protocol]) -> asyncio.Protocol:
+        """Create the protocol of a connection; ``streaming`` creates aiohttp's."""
+        return _Connection(self, streaming)
+
+    def close(self) -> None:
+        """Close all of them."""
+        for transport in [*self.open]:
+            transport.close()
+
+
+def write(transport: asyncio.Transport, encoded: tuple[bytes, bytes], answer: Answer) -> None:
+    """Send the result of ``encode``."""
+    transport.write(b"".join(encoded))
+    if not answer.keep_alive:
+        transport.close()
+
+
+class _Connection(asyncio.Protocol):
+    __slots__ = ("_context", "_loop", "_owner", "_served_at", "_streaming", "_timer", "_transport")
+
+    def __init__(self, owner: ClientConnections, streaming: Callable[[], asyncio.Protocol]) -> None:
+        self._owner = owner
+        self._streaming = streaming
+        self._loop = asyncio.get_running_loop()
+        # Data arrives in the sender's context.
+        self._context = contextvars.copy_context()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        self._served_at = self._loop.time()
+        self._timer = self._loop.call_later(KEEPALIVE_S, self._close_if_idle, self._served_at)
+        self._owner.open[self._transport] = None
+
+    def data_received(self, data: bytes) -> None:
+        transport = self._transport
+        is_ready = len(data) <= MAX_HEAD_BYTES and not transport.get_write_buffer_size()
+        head = parse_head(data) if is_ready else None
+        if head is not None and self._owner.serve(head, transport):
+            self._served_at = self._loop.time()
+        else:
+            self._context.run(self._hand_over, data)
+
+    def _hand_over(self, data: bytes) -> None:
+        self.connection_lost(None)
+        protocol = self._streaming()
+        self._transport.set_protocol(protocol)
+        protocol.connection_made(self._transport)
+        protocol.data_received(data)
+
+    def _close_if_idle(self, since: float) -> None:
+        if self._served_at == since:
+            self._transport.close()
+        else:
+            at = self._served_at + KEEPALIVE_S
+            self._timer = self._loop.call_at(at, self._close_if_idle, self._served_at)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._timer.cancel()
+        self._owner.open.pop(self._transport, None)
