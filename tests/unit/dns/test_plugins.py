@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 import dns.rcode
 import pytest
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.dns.core.corefile import CorefileError
 from podwire.emulator.userland.dns.core.message import Record, Reply
 from podwire.emulator.userland.dns.core.rdata import address
@@ -105,7 +104,7 @@ def test_patterns_have_the_syntax_of_go() -> None:
     server = NameServer(block(text))
     assert server.ask("web.old").answer == ["web.new. 60 A 10.0.0.1"]
     assert server.ask("w3b.new").rcode == "SERVFAIL"
-    with pytest.raises(UsageError, match="invalid or unsupported Perl syntax"):
+    with pytest.raises(CorefileError, match="invalid or unsupported Perl syntax"):
         NameServer(block("template IN A {\n match (?!a)\n}"))
 
 
