@@ -71,6 +71,8 @@ class NodeConfig:
     # The name of the Node object, if it is not the host name.
     node_name: str = ""
     machines: tuple[UnderlayEntry, ...] = ()
+    # False: the node runs only the pod network's daemons, and the caller creates its pods.
+    runs_kubernetes: bool = True
     docker_bridge: tuple[int, int] | None = None
     # ``controlTraffic: emulated``: clients of the API server and etcd, and BGP sessions with other
     # nodes, use the node's emulated network; else the host's, except while their link is cut.

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from podwire.emulator.host.linux.twins import Twins
 
 
-def said_of(pods: NodeNetwork, links: Links, routes: RouteNotices) -> dict[str, str]:
-    """The annotations by which a Node tells the state of its network."""
+def node_annotations(pods: NodeNetwork, links: Links, routes: RouteNotices) -> dict[str, str]:
+    """Return the annotations in which a Node reports the state of its network."""
     subnets, address_of = pods.pod_subnets(), links.address_of
     return network_annotations(
         routes.announced() if subnets is None else subnets,
@@ -36,7 +36,7 @@ def kubelet_config(
     on_host_ports: Callable[[Iterable[tuple[str, int]]], None],
     twins: Callable[[], Twins],
 ) -> KubeletConfig:
-    """They follow from the node's; for the functions see ``KubeletConfig``."""
+    """Derive the kubelet's settings from the node's; ``KubeletConfig`` describes the functions."""
     return KubeletConfig(
         node_name=config.kubernetes_name,
         host_name=config.name,
@@ -54,6 +54,7 @@ def kubelet_config(
         labels=config.labels,
         taints=config.taints,
         unschedulable=not config.is_schedulable,
+        heartbeat_s=config.heartbeat_s,
         images=config.images,
         network_up=pods.network_up,
         until_reachable=until_reachable,

@@ -1,4 +1,4 @@
-"""How far something has come, for those who wait for it."""
+"""Tracks the resource versions that a node has applied, for callers that wait for them."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any
 from podwire.emulator.kube.client.meta import resource_version
 
 if TYPE_CHECKING:
+    from podwire.emulator.base.clock import Clock
+
     Object = dict[str, Any]
 
 
@@ -19,7 +21,7 @@ class Progress:
         self._waiting: dict[asyncio.Future[None], int] = {}
 
     def reach(self, number: int) -> None:
-        """Wake those who wait for this number or a smaller one."""
+        """Wake the callers that wait for this number or a smaller one."""
         self.reached = max(self.reached, number)
         for future, wanted in self._waiting.items():
             if wanted <= self.reached and not future.done():
@@ -38,21 +40,30 @@ class Progress:
 
 
 class Applied:
-    """How new what a node knows of Services is."""
+    """The newest Services and EndpointSlices that a node has applied."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._applied_at = 0.0
         # Services and EndpointSlices with rules, and Services alone: one may come before the other.
         self.rules, self.services = Progress(), Progress()
         # Services that the kubelet knows, and with it the DNS pods of this node.
         self._names = Progress()
 
+    def rules_applied(self, version: int) -> None:
+        """Record that kube-proxy has programmed the rules up to a version."""
+        if version > self.rules.reached:
+            self._applied_at = self._clock.monotonic()
+            self.rules.reach(version)
+
     def know_name(self, event: str, old: Object | None, new: Object | None) -> None:
         """Take a change from the kubelet."""
         self._names.reach(resource_version(new or old))
 
-    async def until(self, version: int, service_version: int) -> None:
-        """Return when versions up to these have rules, and Services a name."""
+    async def until(self, version: int, service_version: int) -> float:
+        """Wait until these versions have rules and DNS names; return the time of the last rules."""
         await self.rules.until(version)
         await self.services.until(service_version)
         if service_version:
             await self._names.until(service_version)
+        return self._applied_at

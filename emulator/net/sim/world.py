@@ -11,7 +11,6 @@ from podwire.emulator.base.rng import seeded_rng
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.fabric import Fabric
 from podwire.emulator.net.sim.loop import SimLoop
-from podwire.emulator.net.sim.sockets import SimGuard
 from podwire.emulator.net.sim.trace import EventTrace
 
 if TYPE_CHECKING:
@@ -63,9 +62,7 @@ class World:
         log.addHandler(_TraceHandler(self.trace))
         if not self.trace.is_kept:
             log.setLevel(logging.CRITICAL)
-        return RoleEnv(
-            self.clock, self.rng("role", name, str(life)), log, guard=SimGuard(self.fabric)
-        )
+        return RoleEnv(self.clock, self.rng("role", name, str(life)), log)
 
     async def until(
         self, condition: Callable[[], object], *, within_s: float = 60.0, what: str = ""

@@ -1,0 +1,210 @@
+"""Serves the ``NodeMethod``s on a node's control channel."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.node.core.dns_service import name_of_dns
+from podwire.agents.node.full_tables import FullTables
+from podwire.agents.node.laptop import PROXY_PORT, prepare_laptop
+from podwire.agents.node.observe import Observer
+from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.emulator.base.control_methods import NodeMethod, NodeUpgrade
+from podwire.emulator.host.sockets.control import ControlServer
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.topology import mac_of
+
+if TYPE_CHECKING:
+    import asyncio
+    from collections.abc import Callable
+
+    from podwire.agents.kubelet.pod_sockets import PodSockets
+    from podwire.agents.node.commands import NodeCommands
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.joined_programs import JoinedPrograms
+    from podwire.agents.node.services import Services
+    from podwire.agents.node.uplink import Uplink
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.stack.kernel import Kernel
+
+
+class Handlers:
+    """The control methods of one node."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        env: RoleEnv,
+        kernel: Kernel,
+        uplink: Uplink,
+        services: Services,
+        crash: Callable[[], None],
+    ) -> None:
+        self._config, self._env, self._kernel = config, env, kernel
+        self._uplink, self._services = uplink, services
+        self._crash_node = crash
+        self._full_tables = FullTables(kernel, env.log)
+        self._sockets: PodSockets | None = None
+        self._joined: JoinedPrograms | None = None
+
+    def server(self, commands: NodeCommands) -> ControlServer:
+        """Create the server; ``commands`` runs ``exec``."""
+        return ControlServer(
+            {
+                NodeMethod.STATUS: self._status,
+                NodeMethod.EXEC: commands.exec,
+                NodeMethod.READ_CUTS: self._read_cuts,
+                NodeMethod.CRASH: self._crash,
+                NodeMethod.RESET_CONNECTIONS: self._reset_connections,
+                NodeMethod.GIVE_BACK: self._give_back,
+                NodeMethod.REACHES: self._reaches,
+                NodeMethod.KNOW_NODES: self._know_nodes,
+                NodeMethod.FORGET_NODE: self._forget_node,
+                NodeMethod.UNTIL_APPLIED: self._until_applied,
+                NodeMethod.ALL_ARE_THERE: self._all_are_there,
+                NodeMethod.UNTIL_CONNECTED: self._until_connected,
+                **Observer(self._kernel, self._env).handlers(),
+            },
+            self._env.log,
+            taking_over={NodeUpgrade.USE_SOCKET: self._use_socket, NodeUpgrade.JOIN: self._join},
+        )
+
+    # -- membership --------------------------------------------------------------------------------
+
+    async def _know_nodes(self, call: Call) -> None:
+        """Learn the names and addresses of the cluster's nodes, on a machine that is not one."""
+        entries = [
+            UnderlayEntry(name, format_ip(ip), format_mac(mac_of(ip)), *addresses)
+            for name, ip, *addresses in call.param("nodes", list)
+        ]
+        self._uplink.network.hosts.update({entry.name: [entry.ip] for entry in entries})
+        self._uplink.peers_changed(entries, [])
+        prepare_laptop(self._config)
+        self._uplink.host_ports.set_network_ports([("tcp", PROXY_PORT)])
+
+    async def _forget_node(self, call: Call) -> None:
+        """Forget a removed node; networks that use etcd learn of the removal there."""
+        name, ip, *addresses = call.param("node", list)
+        if self._config.pod_network.discovers_nodes:
+            mac = format_mac(mac_of(ip))
+            self._uplink.peers_changed([], [UnderlayEntry(name, format_ip(ip), mac, *addresses)])
+
+    async def _give_back(self, call: Call) -> None:
+        """Prepare for the removal of this node."""
+        if self._services.pods is not None:
+            await self._services.pods.give_back()
+
+    # -- readiness ---------------------------------------------------------------------------------
+
+    async def _reaches(self, call: Call) -> bool | None:
+        """Return whether there is a path to another node's pods; None if the routes decide."""
+        pods = self._services.pods
+        return None if pods is None else pods.reaches(call.param("node", str))
+
+    async def _until_applied(self, call: Call) -> float:
+        """Wait until Services and EndpointSlices up to ``resource_version`` have rules.
+
+        Returns the monotonic time at which the newest of them was applied.  Either kind may arrive
+        first: ``service_version`` applies to Services alone, and also waits for their DNS names.
+        """
+        versions = call.param("resource_version", int), call.param("service_version", int, 0)
+        return await self._services.applied.until(*versions)
+
+    async def _all_are_there(self, call: Call) -> bool:
+        """End the startup barrier; return True if ``until_connected`` must follow."""
+        await self._uplink.barrier.end()
+        pods = self._services.pods
+        return pods is not None and pods.connected is not None
+
+    async def _until_connected(self, call: Call) -> None:
+        pods = self._services.pods
+        if pods is not None and pods.connected is not None:
+            await pods.connected.wait()
+
+    # -- faults ------------------------------------------------------------------------------------
+
+    async def _read_cuts(self, call: Call) -> None:
+        self._uplink.links.read()
+
+    async def _crash(self, call: Call) -> None:
+        self._crash_node()
+
+    async def _reset_connections(self, call: Call) -> None:
+        """Reset the TCP connections with the node ``ip``, whose kernel died with its programs."""
+        ip, died_at = call.param("ip", int), call.param("died_at", float)
+        if self._uplink.links.incoming(ip) is None:
+            for name in self._kernel.netns_names():
+                self._kernel.netns(name).sockets.forget_host(ip, died_at)
+
+    # -- programs on the host; few nodes need their code -------------------------------------------
+
+    async def _use_socket(
+        self, call: Call, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Let a program on the host use a socket of a pod."""
+        if self._sockets is None:
+            from podwire.agents.kubelet.pod_sockets import PodSockets
+
+            self._sockets = PodSockets(lambda: self._services.kubelet, self._uplink.network)
+        await self._sockets.serve(call, reader, writer)
+
+    async def _join(
+        self, call: Call, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Let a program on the host join the network of a pod or of the node."""
+        if self._joined is None:
+            from podwire.agents.node.joined_programs import JoinedPrograms
+
+            services = self._services
+            self._joined = JoinedPrograms(
+                self._config, self._kernel, lambda: services.kubelet, services.host_namespaces()
+            )
+        await self._joined.serve(call, reader, writer)
+
+    # -- status ------------------------------------------------------------------------------------
+
+    def _faults(self) -> list[str]:
+        faults = [] if self._services.pods is None else [*self._services.pods.faults()]
+        faults += self._full_tables.current()
+        counters = self._uplink.transport.counters()
+        if counters.send_drops:
+            cause = f" ({counters.last_error})" if counters.last_error else ""
+            faults.append(f"{counters.send_drops} packets to other nodes could not be sent{cause}")
+        return faults
+
+    def _dns_service(self) -> str:
+        """Return the Service that resolves names for pods."""
+        address, kubelet = self._config.cluster_dns, self._services.kubelet
+        if kubelet is None or address is None:
+            return ""
+        return name_of_dns(kubelet.service_at(format_ip(address)))
+
+    async def _status(self, call: Call) -> dict[str, Any]:
+        config, services, transport = self._config, self._services, self._uplink.transport
+        return {
+            "name": config.name,
+            "ip": format_ip(config.ip),
+            "underlay": config.host,
+            "vxlan_port": transport.vxlan_port,
+            "carrier_port": transport.carrier_port,
+            "kubelet_port": config.kubelet_port,
+            "etcd_endpoints": list(config.etcd_endpoints),
+            "network": config.pod_network.name,
+            **config.pod_network.node_status(config.host, config.control_socket),
+            "pid": os.getpid(),
+            "ready": services.is_ready,
+            "waiting_for": sorted(services.waiting_for),
+            "counters": transport.counters()._asdict(),
+            "drops": {
+                str(reason): counter.packets
+                for reason, counter in self._kernel.root.drops.items()
+                if counter.packets
+            },
+            "peers": [format_ip(peer.ip) for peer in transport.peers()],
+            "faults": self._faults(),
+            "dns_service": self._dns_service(),
+            "external_services": self._uplink.host_ports.external_services(),
+            "network_status": {} if services.pods is None else services.pods.status(),
+        }

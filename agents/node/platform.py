@@ -1,0 +1,104 @@
+"""What a node runs on: an OS process, or a simulated host in virtual time.
+
+The node is the same on both.  Its clock, randomness and host sockets come from its ``RoleEnv``;
+a ``Platform`` provides the rest: the link transport, the control channel and the way to exit.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+from typing import TYPE_CHECKING, Protocol
+
+from podwire.agents.node.underlay_map import UnderlayMap
+from podwire.emulator.base.notices import ETCD
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.net.topology import MTU
+from podwire.emulator.net.udp.real_mtu import real_mtu
+from podwire.emulator.net.udp.underlay import UnderlayDriver
+from podwire.etcd.client import EtcdClient
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.gathering import Gathering
+    from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
+    from podwire.emulator.host.control.transport import ControlTransport
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.link import Address, LinkDevice, LinkTransport
+    from podwire.emulator.net.stack.kernel import Kernel
+
+
+class Platform(Protocol):
+    """The host of one node."""
+
+    # The largest packet that the link transport carries unfragmented.
+    mtu: int
+    control: ControlTransport
+
+    def link(
+        self,
+        kernel: Kernel,
+        device: LinkDevice,
+        on_unknown_source: Callable[[Address, bytes], None],
+    ) -> LinkTransport:
+        """Create the transport between the node's NIC and the other machines."""
+
+    async def find_peers(self, own: UnderlayEntry, report: OnChange, barrier: Gathering) -> None:
+        """Advertise the node's underlay address, and report those of the other machines."""
+
+    def daemon_sockets(self, network: StackNetwork) -> StackNetwork:
+        """Return the sockets of the pod network's daemons, given those of the node's kernel."""
+
+    def halt(self) -> None:
+        """Stop the node immediately, without any cleanup that other machines could observe."""
+
+
+class ProcessPlatform:
+    """An OS process: UDP sockets, a unix control socket, and peer discovery through etcd."""
+
+    control = UNIX_SOCKETS
+
+    def __init__(self, config: NodeConfig, env: RoleEnv) -> None:
+        self._config = config
+        self._env = env
+        self.mtu = real_mtu(config.host) or MTU
+
+    def link(
+        self,
+        kernel: Kernel,
+        device: LinkDevice,
+        on_unknown_source: Callable[[Address, bytes], None],
+    ) -> LinkTransport:
+        """See ``Platform``."""
+        config = self._config
+        return UnderlayDriver(
+            kernel,
+            device,
+            config.host,
+            vxlan_port=config.vxlan_port,
+            carrier_port=config.carrier_port,
+            shared_host=config.shared_host,
+            on_unknown_source=on_unknown_source,
+            guard=self._env.guard,
+            is_node=config.is_node,
+            is_local_peer=config.is_node if config.has_local_peers else None,
+        )
+
+    async def find_peers(self, own: UnderlayEntry, report: OnChange, barrier: Gathering) -> None:
+        """See ``Platform``.  The requests use the host's network, so link faults do not apply."""
+        config, env = self._config, self._env
+        async with EtcdClient(
+            config.etcd_endpoints, access=config.etcd_access, rng=env.rng, notices=env.server(ETCD)
+        ) as client:
+            await UnderlayMap(client, own, report, env.log, barrier.reading_nodes).run()
+
+    def daemon_sockets(self, network: StackNetwork) -> StackNetwork:
+        """See ``Platform``."""
+        return network
+
+    def halt(self) -> None:
+        """See ``Platform``."""
+        os.kill(os.getpid(), signal.SIGKILL)

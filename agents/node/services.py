@@ -1,0 +1,223 @@
+"""Runs the daemons of a Kubernetes node: the pod network, kube-proxy and the kubelet."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.cni.portmap import WithHostPorts
+from podwire.agents.kubelet.daemon import run_kubelet
+from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
+from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
+from podwire.agents.node.core.cuts import KUBE_PROXY
+from podwire.agents.node.joining import until_others_are_used
+from podwire.agents.node.kubelet import kubelet_config, node_annotations
+from podwire.agents.node.progress import Applied
+from podwire.agents.node.route_notices import RouteNotices
+from podwire.agents.pod_network import LEAVE_S, Machine
+from podwire.emulator.base.notices import ETCD
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.topology import NIC
+from podwire.emulator.userland.shell.processes import Processes
+from podwire.etcd.client import EtcdClient
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.platform import Platform
+    from podwire.agents.node.uplink import Uplink
+    from podwire.agents.pod_network import NodeNetwork
+    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.stack.kernel import Kernel
+
+KUBERNETES: Final = ("kubelet", "kube-proxy")
+
+
+class Services:
+    """The daemons of one node; a machine without a kubelet has none."""
+
+    def __init__(
+        self, config: NodeConfig, env: RoleEnv, platform: Platform, kernel: Kernel, uplink: Uplink
+    ) -> None:
+        self._config = config
+        self._env = env
+        self._platform = platform
+        self._kernel = kernel
+        self._uplink = uplink
+        self._routes = RouteNotices(kernel.root.main, env)
+        self.processes = Processes()
+        self.pods: NodeNetwork | None = None
+        self.kubelet: Kubelet | None = None
+        self.is_ready = False
+        self.waiting_for = set(KUBERNETES if config.has_kubelet and config.runs_kubernetes else ())
+        self.applied = Applied(env.clock)
+        # Recreates the sandboxes with these IDs, whose addresses are no longer valid.
+        self.renew_pods: Callable[[Iterable[str]], None] = self._renew_pods
+        # Set when kube-proxy has programmed the existing Services.
+        self._has_rules = asyncio.Event()
+        self._twins: Twins | None = None
+        uplink.links.on_change.append(self._report_faults)
+
+    async def run(self) -> None:
+        """Run the uplink and the daemons until cancelled; report readiness once all are ready."""
+        config, env = self._config, self._env
+        if not config.has_kubelet:
+            self.is_ready = True
+            env.ready(f"machine {config.name}")
+            await self._uplink.run()
+            return
+        async with EtcdClient(
+            config.etcd_endpoints,
+            access=config.etcd_access,
+            rng=env.rng,
+            notices=env.server(ETCD),
+            network=self._uplink.servers,
+        ) as etcd:
+            pods = self.pods = config.pod_network.node(self._machine(etcd))
+            self._uplink.on_peers = pods.peers_changed
+            self.waiting_for |= {*pods.daemons}
+            self._uplink.host_ports.set_network_ports(pods.host_ports)
+            daemons = asyncio.create_task(self._run_daemons(pods), name="daemons")
+            try:
+                await asyncio.shield(daemons)
+            except asyncio.CancelledError:
+                # A simulated power failure cancels the daemons too.
+                if not daemons.cancelling():
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(LEAVE_S):
+                            await pods.leave()
+                raise
+            finally:
+                daemons.cancel()
+                await asyncio.wait([daemons])
+
+    async def _run_daemons(self, pods: NodeNetwork) -> None:
+        config, uplink = self._config, self._uplink
+        async with asyncio.TaskGroup() as group:
+            group.create_task(uplink.run(), name="node.uplink")
+            group.create_task(pods.run(self._daemon_env), name="node.network")
+            if not config.runs_kubernetes:
+                return
+            group.create_task(self._run_kubeproxy(), name="kube-proxy")
+            # After a crash, Services with pods on other nodes recover first: on a busy host the
+            # kubelet's start would delay them.  Both need the API server.
+            await self._has_rules.wait()
+            await uplink.node_ports.until_settled()
+            if config.joins_last:
+                await until_others_are_used(config.kubeconfig_of("kubeadm"), uplink.servers)
+            group.create_task(self._run_kubelet(pods), name="kubelet")
+
+    def _daemon_env(self, name: str) -> RoleEnv:
+        def ready(info: str) -> None:
+            self.waiting_for.discard(name)
+            if name == "kube-proxy":
+                self._has_rules.set()
+            # Restarts of daemons are not reported again.
+            if not self.waiting_for and not self.is_ready:
+                self.is_ready = True
+                self._env.ready(f"node {self._config.name}")
+
+        return dataclasses.replace(self._env.child(name), on_ready=ready)
+
+    def _machine(self, etcd: EtcdClient) -> Machine:
+        """Return the node's resources for its pod network."""
+        config, uplink = self._config, self._uplink
+        return Machine(
+            config=dataclasses.replace(config, kubeconfig=config.kubeconfig_of("network")),
+            env=self._env,
+            kernel=self._kernel,
+            nic=NIC,
+            sockets=self._platform.daemon_sockets(uplink.network),
+            etcd=etcd,
+            vxlan_source_ports=uplink.transport.source_ports,
+            nodes_changed=uplink.peers_changed,
+            servers=uplink.servers,
+            links=uplink.links,
+            renew_pods=self.renew_pods,
+            real_address=uplink.peers.real_address,
+            reading_nodes=uplink.barrier.reading_nodes,
+        )
+
+    async def _run_kubeproxy(self) -> None:
+        config, uplink = self._config, self._uplink
+        node = ProxyNode(
+            config.kubernetes_name,
+            format_ip(config.ip),
+            cluster_cidr=config.pod_network.pod_cidr,
+            profile=config.profile,
+            mode=config.proxy_mode,
+        )
+        proxy = KubeProxyConfig(
+            config.kubeconfig_of("kube-proxy"),
+            node,
+            on_node_ports=uplink.host_ports.set_node_ports,
+            on_external_ports=uplink.host_ports.set_external_ports,
+            on_applied=self.applied.rules_applied,
+            on_services_applied=self.applied.services.reach,
+            servers=uplink.servers,
+            network=uplink.network,
+        )
+        env = self._daemon_env("kube-proxy")
+
+        async def run(on_ready: Callable[[str], None]) -> None:
+            await run_kubeproxy(proxy, dataclasses.replace(env, on_ready=on_ready), self._kernel)
+
+        await uplink.links.programs.run(KUBE_PROXY, run, env.on_ready)
+
+    async def _run_kubelet(self, pods: NodeNetwork) -> None:
+        config, uplink = self._config, self._uplink
+        kubelet = kubelet_config(
+            config,
+            pods,
+            self._until_reachable,
+            lambda: node_annotations(pods, uplink.links, self._routes),
+            uplink.host_ports.set_pod_ports,
+            self.host_namespaces,
+        )
+        await run_kubelet(
+            kubelet,
+            self._daemon_env("kubelet"),
+            self._kernel,
+            WithHostPorts(pods.plugin, self._kernel, config.root),
+            uplink.network,
+            servers=uplink.servers,
+            on_created=self._set_kubelet,
+            processes=self.processes,
+        )
+
+    def _set_kubelet(self, kubelet: Kubelet) -> None:
+        self.kubelet = kubelet
+        kubelet.services.add_handler(self.applied.know_name)
+
+    def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:
+        if self.kubelet is not None:
+            for sandbox_id in sandbox_ids:
+                self.kubelet.renew_sandbox(sandbox_id)
+
+    def _report_faults(self) -> None:
+        if self.kubelet is not None:
+            self.kubelet.node.look_again()
+
+    async def _until_reachable(self) -> None:
+        """Return when packets pass between this node and the API server."""
+        for relay in self._config.relays:
+            if relay.name == "controlplane":
+                await self._uplink.links.until_whole(relay.ip)
+
+    def host_namespaces(self) -> Twins:
+        """Return the host network namespaces of real programs, which few nodes have."""
+        if self._twins is None:
+            from podwire.emulator.host.linux.twins import Twins
+
+            self._twins = Twins(self._kernel, self._env.child("programs").log)
+        return self._twins
+
+    def close(self) -> None:
+        """Release the host network namespaces."""
+        if self._twins is not None:
+            self._twins.close()

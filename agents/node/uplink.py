@@ -1,0 +1,121 @@
+"""Connects a node's NIC to the other machines, to its gateway and to programs on the host."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from typing import TYPE_CHECKING
+
+from podwire.agents.node.gateway.early_ports import EarlyPorts
+from podwire.agents.node.gateway.host_ports import HostPorts
+from podwire.agents.node.gateway.node_ports import NodePorts
+from podwire.agents.node.gateway.stack import Outside
+from podwire.agents.node.gathering import Gathering
+from podwire.agents.node.links import Links, server_network
+from podwire.agents.node.peers import Peers
+from podwire.agents.node.segment import Segment
+from podwire.agents.node.underlay_map import UnderlayEntry
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.net.stack.devices.underlay import Underlay
+from podwire.emulator.net.topology import NIC, mac_of
+
+if TYPE_CHECKING:
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.platform import Platform
+    from podwire.agents.node.underlay_map import OnChange
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.stack.kernel import Kernel
+
+
+class Uplink:
+    """Everything on the far side of the NIC, and the sockets of the node's root namespace."""
+
+    def __init__(
+        self, config: NodeConfig, env: RoleEnv, platform: Platform, kernel: Kernel
+    ) -> None:
+        self._config = config
+        self._platform = platform
+        self._early_ports = EarlyPorts(config.root, config.host, env.log, env.guard)
+        eth0 = kernel.root.device(NIC)
+        assert isinstance(eth0, Underlay)
+        self._eth0 = eth0
+        self._outside = Outside(config, env, eth0.mac, lambda name: self.links.node_address(name))
+        segment = Segment(eth0, self._outside.device)
+        for ip in self._outside.own_addresses:
+            segment.add_local(ip, self._outside.device.mac)
+        for relay in config.shared_relays:
+            segment.add_server(relay.ip, relay.port, mac_of(relay.ip))
+        self._outside.connect(segment.deliver_from_outside)
+        self.links: Links = Links(config, env, eth0, self._outside)
+        self.transport = platform.link(
+            kernel, segment, lambda source, packet: self.peers.learn(source, packet)
+        )
+        own = {config.ip, *self._outside.own_addresses}
+        self.peers: Peers = Peers(config, env, self.transport, self.links, own)
+        # Also receives the changes of peers.
+        self.on_peers: OnChange = lambda up, removed: None
+        self.barrier = Gathering(is_over=not env.gathers)
+        hosts = {config.name: [format_ip(config.ip)]}
+        self.network = StackNetwork(kernel.root, asyncio.get_running_loop(), hosts=hosts)
+        # For the clients of the API server and etcd.
+        self.servers = server_network(config, self.network, self.links)
+        self.links.on_change.append(self.servers.close_direct)
+        self.node_ports = NodePorts(
+            self._outside.network,
+            node_ip=format_ip(config.ip),
+            host=config.host,
+            log=env.log,
+            guard=env.guard,
+            is_node=config.is_node,
+            early=self._early_ports,
+        )
+        self.host_ports = HostPorts(self.node_ports, self._early_ports)
+
+    async def start(self) -> None:
+        """Start the link transport, the gateway and the published ports; raise UsageError."""
+        config = self._config
+        try:
+            await self.transport.start()
+        except OSError as error:
+            hint = "; is this node already running?" if error.errno == errno.EADDRINUSE else ""
+            raise UsageError(
+                f"cannot bind UDP ports {config.vxlan_port} and {config.carrier_port} on "
+                f"{config.host}: {error.strerror or error}{hint}"
+            ) from None
+        await self._outside.start(self.network)
+        await self.node_ports.publish(config.published)
+        if config.pod_network.discovers_nodes:
+            # The network's daemons discover only each other.
+            others = (*config.machines, *(() if config.has_kubelet else config.nodes))
+            self.peers_changed([each for each in others if each.name != config.name], [])
+
+    async def run(self) -> None:
+        """Track the peers and forward the host's ports until cancelled."""
+        config = self._config
+        async with asyncio.TaskGroup() as group:
+            if not config.pod_network.discovers_nodes:
+                own = UnderlayEntry(
+                    config.name,
+                    format_ip(config.ip),
+                    format_mac(self._eth0.mac),
+                    config.host,
+                    self.transport.vxlan_port,
+                    self.transport.carrier_port,
+                    config.pod_network.ports.bgp,
+                )
+                finding = self._platform.find_peers(own, self.peers_changed, self.barrier)
+                group.create_task(finding, name="node.underlay")
+            group.create_task(self.node_ports.run(), name="node.ports")
+
+    def peers_changed(self, up: list[UnderlayEntry], removed: list[UnderlayEntry]) -> None:
+        """Apply new or changed underlay addresses of other machines, and removed ones."""
+        self.peers.change(up, removed)
+        self.on_peers(up, removed)
+
+    async def close(self) -> None:
+        """Close all sockets."""
+        self._early_ports.close()
+        await self._outside.close()
+        await self.transport.close()
