@@ -50,6 +50,7 @@ class SupervisorMethod(StrEnum):
     ADD_NODE = auto()
     REMOVE_NODE = auto()
     LAPTOP = auto()
+    TOPOLOGY_EVENTS = auto()
     FAIL = auto()
     HEAL = auto()
 

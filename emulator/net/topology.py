@@ -25,7 +25,7 @@ MTU: Final = 1500
 
 # "machine" is an entry of ``nodes`` without a kubelet; "server" is etcd or the control plane.
 Kind = Literal["node", "machine", "client", "server", "gateway"]
-State = Literal["starting", "running", "crashed", "powered-off", "hung"]
+State = Literal["starting", "running", "stopping", "crashed", "powered-off", "hung"]
 
 
 def mac_of(ip: int) -> bytes:
@@ -188,12 +188,17 @@ class ActiveFault:
 
 @dataclass(frozen=True)
 class Topology:
-    """A cluster's network at one moment."""
+    """A cluster's network at one moment.
+
+    ``floating`` are the addresses that move between machines and are on no interface, such as those
+    of LoadBalancers: sorted pairs of an address and the machine that answers for it.
+    """
 
     machines: tuple[Machine, ...] = ()
     segments: tuple[Segment, ...] = ()
     links: tuple[Link, ...] = ()
     faults: tuple[ActiveFault, ...] = ()
+    floating: tuple[tuple[int, str], ...] = ()
 
     @functools.cached_property
     def by_name(self) -> Mapping[str, Machine]:
@@ -251,6 +256,7 @@ class Topology:
             "segments": [segment.to_json() for segment in self.segments],
             "links": [link.to_json() for link in self.links],
             "faults": [fault.to_json() for fault in self.faults],
+            "floating": {format_ip(ip): owner for ip, owner in self.floating},
         }
 
     @classmethod
@@ -261,4 +267,5 @@ class Topology:
             tuple(map(Segment.from_json, value["segments"])),
             tuple(map(Link.from_json, value["links"])),
             tuple(map(ActiveFault.from_json, value["faults"])),
+            tuple((parse_ip(ip), owner) for ip, owner in value["floating"].items()),
         )

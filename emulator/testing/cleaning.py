@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.links import change_cuts, read_cuts, start_again
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.client.status import fetch_status, machines_of
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import parse_json
 from podwire.emulator.kube.client.config import KubeConfig
@@ -74,7 +74,7 @@ class Snapshot(NamedTuple):
         status = await fetch_status(cluster)
         if read_cuts(status["directory"]):
             await change_cuts(status, lambda cuts: ())
-        roles = (status["etcd"], status["controlplane"], *status["nodes"])
+        roles = (status["etcd"], status["controlplane"], *machines_of(status))
         if failed := [role["name"] for role in roles if role.get("fault") or role.get("pause_s")]:
             await start_again(status, failed)
         async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:

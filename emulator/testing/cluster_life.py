@@ -5,19 +5,29 @@ from __future__ import annotations
 import asyncio
 import os
 import secrets
-from typing import TYPE_CHECKING, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
+from podwire.emulator.cluster.spec.fields import TOP, Fields
+from podwire.emulator.cluster.spec.zones import read_zones
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import refuse_plain_with
 from podwire.emulator.testing.connection import Connection
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
     from podwire.emulator.testing.backends.machines import Machines
     from podwire.emulator.testing.objects import Objects
+
+
+def _zones_option(zones: int | Mapping[str, Any]) -> str:
+    """Return the option of ``podwire up`` for a value of ``zones``; raises UsageError."""
+    found = read_zones(Fields({}, TOP), zones)
+    delay = "" if isinstance(zones, int) else f":{found.delay_s:.9f}s"
+    return f"--zones={len(found.names)}{delay}"
 
 
 class ClusterLife:
@@ -33,18 +43,21 @@ class ClusterLife:
         era: str | None = None,
         dns: bool = True,
         rbac: bool = False,
+        clients: int | None = None,
+        zones: int | Mapping[str, Any] | None = None,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         self.name = name or f"test-{secrets.token_hex(4)}"
-        options = {"nodes": nodes, "network": network, "era": era}
+        options = {"nodes": nodes, "network": network, "era": era, "clients": clients}
         self._machines: Machines
         if time == "virtual":
             from podwire.emulator.testing.backends.virtual import Simulated
 
             text = None if file is None else read_text_file(os.fspath(file))
-            self._machines = Simulated(text, {**options, "rbac": rbac}, dns=dns)
+            self._machines = Simulated(text, {**options, "rbac": rbac, "zones": zones}, dns=dns)
         else:
             words = [f"--{key}={value}" for key, value in options.items() if value is not None]
+            words += [] if zones is None else [_zones_option(zones)]
             words += [] if dns else ["--no-dns"]
             words += ["--rbac"] if rbac else []
             # As the host's traffic, requests to the API server take half of a node's start.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.links import read_cuts
-from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.client.status import fetch_status, machines_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import key_of
@@ -48,15 +48,15 @@ async def _describe(name: str) -> dict[str, str]:
     faults = [str(cut) for cut in read_cuts(status["directory"])]
     faults += [
         f"{role['name']}: {role['fault']}"
-        for role in (status["etcd"], status["controlplane"], *status["nodes"])
+        for role in (status["etcd"], status["controlplane"], *machines_of(status))
         if role.get("fault")
     ]
     faults += [
         f"{role['name']}: slow"
-        for role in (status["etcd"], status["controlplane"], *status["nodes"])
+        for role in (status["etcd"], status["controlplane"], *machines_of(status))
         if role.get("pause_s")
     ]
-    drops = await asyncio.gather(*(_drops(node) for node in status["nodes"] if node["ready"]))
+    drops = await asyncio.gather(*(_drops(node) for node in machines_of(status) if node["ready"]))
     async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
         pods = (await client.list(PODS)).items
         events = (await client.list(EVENTS)).items

@@ -75,12 +75,22 @@ class SyncCluster:
         era: str | None = None,
         dns: bool = True,
         rbac: bool = False,
+        clients: int | None = None,
+        zones: int | Mapping[str, Any] | None = None,
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""
         self._is_own = cluster is None
         self._cluster = cluster or Cluster(
-            file, nodes=nodes, network=network, name=name, era=era, dns=dns, rbac=rbac
+            file,
+            nodes=nodes,
+            network=network,
+            name=name,
+            era=era,
+            dns=dns,
+            rbac=rbac,
+            clients=clients,
+            zones=zones,
         )
         self._loop: asyncio.AbstractEventLoop  # made when the thread starts
         self._thread = threading.Thread(target=self._run_loop, name="podwire", daemon=True)

@@ -95,4 +95,5 @@ def status_of(plan: ClusterPlan) -> dict[str, Any]:
         "pod_cidr": str(spec.network.pod_cidr),
         "service_cidr": str(spec.service_cidr),
         "etcd_endpoints": list(plan.etcd_endpoints),
+        "topology": plan.topology.to_json(),
     }

@@ -147,6 +147,11 @@ async def _remove(args: argparse.Namespace) -> int:
     status = await fetch_status(args)
     known = [node["name"] for node in status["nodes"]]
     for name in args.nodes:
+        if any(client["name"] == name for client in status["clients"]):
+            raise UsageError(
+                f"{name} is a client, not a node; to change the number of clients, run 'podwire "
+                "stop' and then 'podwire up' with another --clients"
+            )
         if name not in known:
             raise UsageError(f"unknown node {name!r} (available: {', '.join(known)})")
     # A machine that is no Kubernetes node has no name there.

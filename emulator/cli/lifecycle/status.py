@@ -1,11 +1,12 @@
-"""podwire status: show a cluster's processes, as a table or as JSON.
+"""podwire status: show a cluster's processes and topology, or follow the topology's events.
 
-If roles are named, only those are shown, and the exit code is 1 unless all of them are ready: for
-scripts and health checks of containers.
+If components are named, only those are shown, and the exit code is 1 unless all of them are ready,
+for scripts and container health checks.
 """
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import datetime
 import json
@@ -13,13 +14,18 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.client.topology import events_of
 from podwire.emulator.cluster.state.directory import CUTS, ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.cluster.supervisor.process_faults import describe_fault, describe_slowness
 from podwire.emulator.kube.apimachinery.times import human_duration
+from podwire.emulator.net import events
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
     import argparse
@@ -39,8 +45,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "role",
         nargs="*",
         metavar="COMPONENT",
-        help="show only these components (etcd, controlplane or nodes), and exit with 1 unless "
-        "all of them are ready (default: show all)",
+        help="show only these components (etcd, controlplane, nodes or clients), and exit with 1 "
+        "unless all of them are ready (default: show all)",
     )
     parser.add_argument(
         "-o",
@@ -49,11 +55,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default="table",
         help="output format (default: table)",
     )
+    parser.add_argument(
+        "-w",
+        "--watch",
+        action="store_true",
+        help="print a snapshot of the topology, then one line for each change of a machine or a "
+        "fault, until the cluster stops",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.watch:
+        return run_async(_watch(args))
     status = run_async(_status(args))
-    roles = [status["etcd"], status["controlplane"], *status["nodes"]]
+    roles = [status["etcd"], status["controlplane"], *machines_of(status)]
     if args.role:
         roles = [_role(roles, name) for name in args.role]
     if args.output == "json":
@@ -65,11 +80,25 @@ def run(args: argparse.Namespace) -> int:
     return 0 if ready or not args.role else 1
 
 
+async def _watch(args: argparse.Namespace) -> int:
+    if args.role:
+        raise UsageError("--watch follows the whole cluster; omit the names of components")
+    stream = await events_of(args.name)
+    event = await anext(stream)
+    with contextlib.suppress(PodwireError):
+        while True:
+            line = f"{datetime.datetime.now().astimezone():%H:%M:%S} {event}"
+            print(json.dumps(events.to_json(event)) if args.output == "json" else line, flush=True)
+            event = await anext(stream)
+    print(f"cluster {args.name!r} has stopped", file=sys.stderr)
+    return 0
+
+
 async def _status(args: argparse.Namespace) -> dict[str, Any]:
     status = await fetch_status(args)
     # Without a supervisor, the status was just made from the answers of the roles.
     if status["supervisor"] is not None:
-        await check_health([status["etcd"], status["controlplane"], *status["nodes"]])
+        await check_health([status["etcd"], status["controlplane"], *machines_of(status)])
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
     status["faults"] = disk_faults(status["directory"])
@@ -105,7 +134,9 @@ def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for column in ("COMPONENT", "IP", "UNDERLAY", "PID", "READY", "RESTARTS", "LAST EXIT"):
+    topology = Topology.from_json(status["topology"])
+    zone = ["ZONE"] if any(machine.zone for machine in topology.machines) else []
+    for column in ("COMPONENT", "IP", *zone, "UNDERLAY", "PID", "READY", "RESTARTS", "LAST EXIT"):
         table.add_column(column, no_wrap=True)
     for entry in roles:
         if "pid" in entry:
@@ -114,7 +145,8 @@ def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
         else:
             cells = ["-", "external", "-", "-"]
         where = entry.get("underlay") or ",".join(entry.get("endpoints", ()))
-        table.add_row(entry["name"], entry.get("ip") or "-", where or "-", *map(str, cells))
+        cells = [*(topology.zone_of(entry["name"]) or "-" for _ in zone), where or "-", *cells]
+        table.add_row(entry["name"], entry.get("ip") or "-", *map(str, cells))
     width = None if sys.stdout.isatty() else WIDE
     # No markup: text of the processes may contain brackets.
     console = Console(width=width, markup=False, highlight=False, emoji=False)
@@ -137,8 +169,18 @@ def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
         if service != DNS_SERVICE:
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
             print(f"cluster DNS: Service {service}{instead}")
-    for line in (*_external_services(roles), *_lifetime(status)):
+    for line in (*_network(topology, status), *_external_services(roles), *_lifetime(status)):
         print(line)
+
+
+def _network(topology: Topology, status: dict[str, Any]) -> Iterator[str]:
+    """Describe the parts of the topology that the table lacks: links and the laptop."""
+    for link in topology.links:
+        yield f"latency between {', '.join(link.ends)}: {link.delay_s * 1000:g} ms each way"
+    listed = {entry["name"] for entry in status["clients"]}
+    for machine in topology.of_kind("client"):
+        if machine.name not in listed:
+            yield f"{machine.name}: {format_ip(machine.ip)}, {machine.state}"
 
 
 def _external_services(roles: Iterable[dict[str, Any]]) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import itertools
 import json
@@ -42,7 +43,6 @@ from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
 from podwire.emulator.cluster.supervisor.watched_process import parent_process
 
 if TYPE_CHECKING:
-    import argparse
     from collections.abc import Iterable, Iterator
     from pathlib import Path
 
@@ -78,6 +78,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--nodes", type=int, metavar="N", help="number of nodes (default: the cluster file's, or 3)"
+    )
+    parser.add_argument(
+        "--clients",
+        type=int,
+        metavar="N",
+        help="number of machines outside the cluster, client-0 and so on (default: the cluster "
+        "file's, or 0)",
+    )
+    parser.add_argument(
+        "--zones",
+        type=_zones,
+        metavar="N[:DELAY]",
+        help="number of zones that the nodes are assigned to in turn, and optionally the latency "
+        "between zones, such as 2:10ms (default: the cluster file's, or none)",
     )
     parser.add_argument(
         "--network",
@@ -133,6 +147,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="run in the background, and return when the cluster is ready",
     )
     add_lifetime_options(parser)
+
+
+def _zones(text: str) -> int | dict[str, Any]:
+    count, colon, delay = text.partition(":")
+    try:
+        return {"count": int(count), "delay": delay} if colon else int(count)
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"expected N or N:DELAY, got {text!r}") from None
 
 
 def add_open_option(parser: argparse.ArgumentParser) -> None:
@@ -206,9 +228,9 @@ def run_cluster(
         signal.signal(signal.SIGHUP, _exit_on_signal)
     parent = parent_process() if args.with_parent else None
     lifetime = Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
-    check_limit(len(spec.nodes))
+    check_limit(len(spec.machines))
     count = len(spec.nodes)
-    lack = shortage(count, find_room(), spec.network.mesh_bytes(count))
+    lack = shortage(len(spec.machines), find_room(), spec.network.mesh_bytes(count))
     for warning in filter(None, (spec.network.size_warning(count), lack)):
         print(f"podwire: {warning}", file=sys.stderr, flush=True)
     directory = ClusterDirectory(spec.name)
@@ -325,6 +347,8 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         args.era,
         args.rbac,
         args.control_traffic,
+        args.clients,
+        args.zones,
     )
     with name_file_in_errors(args.file):
         return request, request.spec()
@@ -358,7 +382,8 @@ def _next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
 
     name = "" if plan.spec.name == "podwire" else f" --name {plan.spec.name}"
     first = plan.nodes[0]
-    count = "1 node" if len(plan.nodes) == 1 else f"{len(plan.nodes)} nodes"
+    sizes = {"node": len(plan.spec.nodes), "client": len(plan.spec.clients)}
+    count = " and ".join(f"{n} {word}{'s' * (n != 1)}" for word, n in sizes.items() if n)
     network = plan.spec.network
     hints = "".join(f"  {line}\n" for line in network.hints(plan.network_status(first)))
     advice = kubectl_lookup.advice()

@@ -113,10 +113,11 @@ def _status(cluster: str) -> dict[str, Any]:
 
 def _fault(cluster: str, nodes: Collection[str]) -> str:
     """What the cluster's user has done to one of these nodes; "" if it is something else."""
+    from podwire.emulator.cluster.client.status import machines_of
     from podwire.emulator.cluster.supervisor.process_faults import describe_fault
 
     try:
-        found = _status(cluster)["nodes"]
+        found = machines_of(_status(cluster))
     except PodwireError:
         return ""
     faults = ((node["name"], node.get("fault")) for node in found if node["name"] in nodes)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -19,14 +20,18 @@ from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
+from podwire.emulator.cluster.supervisor.live_topology import with_state
 from podwire.emulator.cluster.supervisor.process_faults import describe_fault
+from podwire.emulator.cluster.supervisor.status_document import topology_fields
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.topology import Machine, State, Topology
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from pathlib import Path
 
 # A process answers in milliseconds; one that hangs must not delay the status of the others.
@@ -82,8 +87,16 @@ async def fetch_status(name: str) -> dict[str, Any]:
     except TimeoutError:
         raise PodwireError(_silent_supervisor(cluster)) from None
     # Subcommands such as status, trace and cut then connect to all nodes concurrently.
-    allow_connections(len(status["nodes"]))
-    return status
+    allow_connections(len(machines_of(status)))
+    # A supervisor that an earlier release started reports none of these.
+    return (
+        status if "topology" in status else {**status, "clients": [], **topology_fields(Topology())}
+    )
+
+
+def machines_of(status: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Return the entries of all machines with an emulated kernel: nodes, then clients."""
+    return [*status["nodes"], *status.get("clients", ())]
 
 
 def _silent_supervisor(cluster: ClusterDirectory) -> str:
@@ -147,7 +160,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     it hangs.
     """
     status = await fetch_status(cluster)
-    nodes = status["nodes"]
+    nodes = machines_of(status)
     for entry in nodes:
         if entry["name"] == node:
             await check_node(entry)
@@ -196,6 +209,8 @@ async def _status_of_roles(name: str, directory: Path, sockets: Path) -> dict[st
         endpoints = entry.pop("etcd_endpoints", endpoints)
         network = entry.pop("network", network)
     ranges = {key: plane.pop(key, "") for key in ("pod_cidr", "service_cidr")}
+    topology = _topology_of(plane, nodes)
+    clients = {machine.name for machine in topology.of_kind("client")}
     empty = {"name": "controlplane", "ip": "", "underlay": "", "server": "", "pid": 0}
     return {
         "name": name,
@@ -208,8 +223,23 @@ async def _status_of_roles(name: str, directory: Path, sockets: Path) -> dict[st
         **Lifetime().status(),
         "etcd": {"name": "etcd", "endpoints": endpoints},
         "controlplane": {**empty, "ready": False, **counted, **plane},
-        "nodes": nodes,
+        "nodes": [node for node in nodes if node["name"] not in clients],
+        "clients": [node for node in nodes if node["name"] in clients],
+        **topology_fields(topology),
     }
+
+
+def _topology_of(plane: dict[str, Any], nodes: list[dict[str, Any]]) -> Topology:
+    """Combine the parts of the topology that the components report, and remove them there."""
+    planned = Topology.from_json(plane.pop("topology")) if "topology" in plane else Topology()
+    machines = [*planned.of_kind("gateway", "server")]
+    states: dict[str, State] = {"controlplane": "running" if plane.get("ready") else "starting"}
+    for node in nodes:
+        name, reported = node["name"], node.pop("machine", None)
+        known = planned.by_name.get(name) or Machine(name, "node", ())
+        machines.append(Machine.from_json(reported) if reported else known)
+        states[name] = "running" if node["ready"] else "starting" if node["pid"] else "crashed"
+    return with_state(replace(planned, machines=tuple(machines)), states, ())
 
 
 def _control_sockets(folder: Path) -> list[Path]:

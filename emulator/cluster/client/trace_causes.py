@@ -1,4 +1,4 @@
-"""Why a probe of ``podwire trace`` got no answer, where its steps do not tell."""
+"""Explains why a probe of ``podwire trace`` got no reply, if its steps do not show the cause."""
 
 from __future__ import annotations
 
@@ -6,10 +6,13 @@ import ipaddress
 import re
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.net.addr import Prefix, parse_ip
+
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping, Sequence
 
     from podwire.agents.node.core.cuts import Cut
+    from podwire.emulator.net.topology import Machine
 
 # How the kernel calls it when a packet waits for a MAC address.
 ASKING: Final = "asking by ARP"
@@ -46,6 +49,18 @@ def cut_link(
         is_link = not (cut.pods or cut.program)
         if owner and is_link and (cut.affects(node, owner) or cut.affects(owner, node)):
             return f"{cut} (podwire heal)"
+    return ""
+
+
+def outside_the_cluster(source: Machine | None, target: str, ranges: Mapping[str, Any]) -> str:
+    """Explain that a client cannot reach a pod's address or a ClusterIP; "" for other probes."""
+    if source is not None and source.kind == "client":
+        for key, what in (("pod_cidr", "pods"), ("service_cidr", "ClusterIPs")):
+            if ranges.get(key) and parse_ip(target) in Prefix.parse(ranges[key]):
+                return (
+                    f"{source.name} is outside the cluster, where {what} ({ranges[key]}) are not "
+                    "routed; use a Service of type NodePort or LoadBalancer"
+                )
     return ""
 
 

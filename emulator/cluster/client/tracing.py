@@ -10,12 +10,13 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.links import read_cuts
 from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
-from podwire.emulator.cluster.client.status import check_node
+from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.client.trace_causes import (
     addresses_of,
     cut_link,
     missing_route,
     nobodys,
+    outside_the_cluster,
     refusing,
     service_cause,
     silent_machine,
@@ -29,7 +30,8 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.net.addr import is_port, parse_ip
+from podwire.emulator.net.addr import format_ip, is_port, parse_ip
+from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -127,7 +129,7 @@ async def trace(
         async with contextlib.AsyncExitStack() as stack:
             nodes: dict[str, NodeClient] = {
                 node["name"]: await stack.enter_async_context(NodeClient(node["control"]))
-                for node in status["nodes"]
+                for node in machines_of(status)
                 if node["name"] not in silent
             }
             cuts = read_cuts(status["directory"])
@@ -146,7 +148,7 @@ class _NoApi:
 
 def _lasting_faults(status: Status) -> Iterator[str]:
     """What fails without a trace of its own in the steps."""
-    for role in (*status["nodes"], status["controlplane"], status["etcd"]):
+    for role in (*machines_of(status), status["controlplane"], status["etcd"]):
         if role.get("pause_s"):
             yield describe_slowness(role["name"], role["pause_s"])
     for server in (status["controlplane"], status["etcd"]):
@@ -202,10 +204,11 @@ async def follow(
     steps = sorted((step for part in collected for step in part), key=lambda step: step["at"])
     cause = ""
     if not answer["ok"]:
-        by_ip = {node["ip"]: silent.get(node["name"], "") for node in status["nodes"]}
+        by_ip = {node["ip"]: silent.get(node["name"], "") for node in machines_of(status)}
         cause = (
             silent_machine(steps, by_ip)
             or cut_link(steps, _owners(nodes, spaces), cuts)
+            or outside_the_cluster(_topology(status).by_name.get(begin.node), end.ip, status)
             or await _service_cause(client, end, udp)
             or refusing(steps, pods)
             or nobodys(
@@ -221,6 +224,10 @@ async def follow(
     return Traced(begin, end, probe, steps, pods, {**answer, "cause": cause}, hidden)
 
 
+def _topology(status: Status) -> Topology:
+    return Topology.from_json(status["topology"]) if "topology" in status else Topology()
+
+
 def _owners(nodes: Iterable[str], spaces: Iterable[list[Namespace]]) -> dict[str, str]:
     """The nodes of all addresses, those of pods too."""
     found = zip(nodes, spaces, strict=True)
@@ -229,7 +236,7 @@ def _owners(nodes: Iterable[str], spaces: Iterable[list[Namespace]]) -> dict[str
 
 async def _silent_nodes(status: Status) -> dict[str, str]:
     """Why some nodes cannot take part, by their names."""
-    nodes = status["nodes"]
+    nodes = machines_of(status)
     problems = await asyncio.gather(*map(check_node, nodes), return_exceptions=True)
     silent = {}
     for node, problem in zip(nodes, problems, strict=True):
@@ -279,14 +286,12 @@ async def _service_addresses(client: RestClient) -> set[str]:
     return found
 
 
-# Those of ``podwire status`` that are no nodes.
-SERVERS: Final = ("etcd", "controlplane")
 # What may follow the namespace where pods call a Service of another one.
 CLUSTER_DOMAINS: Final = ("", "svc", "svc.cluster.local")
 
 
 async def _source(client: RestClient, status: Status, name: str, namespace: str) -> Source:
-    for node in status["nodes"]:
+    for node in machines_of(status):
         if node["name"] == name:
             return Source(name, name, node["ip"])
     name = await find_pod(client, name, namespace)
@@ -298,7 +303,7 @@ async def _source(client: RestClient, status: Status, name: str, namespace: str)
         raise UsageError(f"FROM: pod {name!r} has no address yet")
     # Kubernetes may call a node by its address.
     on = pod["spec"]["nodeName"]
-    host = next((node["name"] for node in status["nodes"] if node.get("node_name") == on), on)
+    host = next((node["name"] for node in machines_of(status) if node.get("node_name") == on), on)
     return Source(name, host, ip)
 
 
@@ -319,7 +324,7 @@ async def _target(
     with contextlib.suppress(UsageError):
         parse_ip(name)
         return Target(label, name, port)
-    for node in status["nodes"]:
+    for node in machines_of(status):
         if node["name"] == name:
             return Target(label, node["ip"], port)
     kind = kind_called(name)
@@ -353,8 +358,9 @@ async def _target(
     if other and domain in CLUSTER_DOMAINS:
         found = await _target(client, status, f"{first}{colon}{port_text}", other, udp)
         return found._replace(label=label)
-    if name in SERVERS and (ip := status[name].get("ip")):
-        return Target(label, ip, port)
+    machines = _topology(status).by_name
+    if name in machines:
+        return Target(label, format_ip(machines[machines[name].runs_on or name].ip), port)
     raise UsageError(
         f"TO: {name!r} is not an address, a node, or a pod or Service in namespace {namespace!r}"
     )

@@ -57,7 +57,7 @@ def roles_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Role]:
 
 
 def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Role:
-    """The role of a machine that is not in the plan; for ``fields`` see ``laptop_fields``."""
+    """The role of a machine that is not in the plan; for ``fields`` see ``zygote_fields``."""
     node = _added(plan, fields)
     return _later(replace(plan, nodes=(*plan.nodes, node)), node, joins_later=True)
 
@@ -76,7 +76,7 @@ def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str)
 
 def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
     network = Prefix.of(fields["ip"], fields["length"])
-    zone, is_client = fields.get("zone", ""), fields.get("is_client", False)
+    zone, is_client = fields["zone"], fields["is_client"]
     spec = NodeSpec(
         fields["name"],
         fields["ip"],

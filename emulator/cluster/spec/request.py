@@ -39,7 +39,7 @@ class Request(NamedTuple):
     rbac: bool = False
     control_traffic: str | None = None
     clients: int | None = None
-    zones: int | None = None
+    zones: int | Mapping[str, Any] | None = None
 
     # All nodes as in a cluster file, after some were added or removed.
     changed_nodes: tuple[Mapping[str, Any], ...] = ()

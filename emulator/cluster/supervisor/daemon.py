@@ -13,6 +13,7 @@ import signal
 import socket
 import time
 from collections import deque
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 import msgpack
@@ -24,6 +25,7 @@ from podwire.emulator.cluster.state.resuming import End
 from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
+from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
 from podwire.emulator.cluster.supervisor.membership import changes
 from podwire.emulator.cluster.supervisor.process_faults import (
     PROCESS_FAULTS,
@@ -40,14 +42,17 @@ from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.supervisor.watched_process import has_ended, how_ended
 from podwire.emulator.cluster.supervisor.zygote import MAX_MESSAGE_BYTES
 from podwire.emulator.host.sockets.control import Call, ControlServer
+from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
     import logging
     from collections.abc import Awaitable, Callable, Collection
     from pathlib import Path
 
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.net.topology import State, Topology
 
 RESTART_MAX_S: Final = 10.0
 # The backoff is reset for a role that ran this long.
@@ -115,6 +120,8 @@ class Supervisor:
         self._forks_in_flight = 0
         self._orphaned = False
         self._tasks: set[asyncio.Task[None]] = set()
+        self.laptop: NodePlan | None = None
+        self.topology = LiveTopology(self._observe)
 
     async def run(
         self, on_up: Callable[[], None], on_down: Callable[[], None] = lambda: None
@@ -135,6 +142,7 @@ class Supervisor:
                 SupervisorMethod.RESTART: self._serve_restart,
                 SupervisorMethod.FAIL: self._serve_fail,
                 SupervisorMethod.HEAL: self._serve_heal,
+                SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
                 **Joining(self, self._log).handlers,
             },
             self._log,
@@ -192,6 +200,7 @@ class Supervisor:
         self._restarts.pop(state.role, None)
         state.ready = False
         self._to_fork.append(state)
+        self.topology.update()
         self._fork_next()
 
     def cancel_restart(self, role: str) -> None:
@@ -219,6 +228,8 @@ class Supervisor:
             try:
                 data = self._channel.recv(MAX_MESSAGE_BYTES)
             except BlockingIOError:
+                if not self._stopping.is_set():
+                    self.topology.update()
                 return
             except ConnectionResetError:
                 data = b""  # the zygote died before it read the last message
@@ -396,9 +407,11 @@ class Supervisor:
             slowing = slow_down(lambda: state.pid, state.pause_s)
             state.slowing = asyncio.create_task(slowing, name=f"{state.role}.slow")
             self._log.info("%s is slow", state.role)
+            self.topology.update()
             return
         state.fault = fault
         self.cancel_restart(state.role)
+        self.topology.update()
         self._log.info("%s %s", state.role, PROCESS_FAULTS[fault].text)
         if state.pid:
             await begin_fault(fault, state.pid, self.plan.socket(state.role))
@@ -414,12 +427,14 @@ class Supervisor:
         state = self._role(call)
         needed = {*SERVERS} - {state.role, *call.param("healing", list, [])}
         state.be_fast()
+        self.topology.update()
         if not state.fault:
             return
         self._log.info("%s is healed", state.role)
         if PROCESS_FAULTS[state.fault].keeps_state and state.pid:
             os.kill(state.pid, signal.SIGCONT)
             state.fault = ""
+            self.topology.update()
         else:
             await self.end_processes([state])
             if state.fault:  # nobody else has healed it meanwhile
@@ -448,6 +463,23 @@ class Supervisor:
             self._changed.clear()
             await self._changed.wait()
 
+    def _observe(self) -> Topology:
+        plan = self.plan
+        if self.laptop is not None:
+            plan = replace(plan, nodes=(*plan.nodes, self.laptop))
+        states: dict[str, State] = {}
+        faults: list[ActiveFault] = []
+        for name, role in self.roles.items():
+            if role.is_leaving:
+                states[name] = "stopping"
+            elif not role.ready:
+                states[name] = "crashed" if name in self._restarts else "starting"
+            if role.fault or role.pause_s:
+                faults.append(ActiveFault(ProcessFault(role.fault or SLOW, name, "", role.pause_s)))
+        return with_state(plan.topology, states, faults)
+
     def status(self) -> dict[str, Any]:
         """The document that ``podwire status -o json`` prints."""
-        return status_document(self.plan, self.roles, self._lifetime, is_up=self._up)
+        return status_document(
+            self.plan, self.roles, self.topology.current(), self._lifetime, is_up=self._up
+        )

@@ -1,4 +1,4 @@
-"""Nodes that join and leave a running cluster, and its laptop: what the supervisor serves of it."""
+"""The supervisor's control methods that add and remove nodes and start the laptop."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
-from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, laptop_fields
+from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, plan_laptop
 from podwire.emulator.cluster.supervisor.membership import (
     add_node,
     delete_files,
     plan_with_node,
     release_node,
     remove_node,
+    zygote_fields,
 )
 from podwire.emulator.cluster.supervisor.process_faults import forget_node, give_back
 from podwire.emulator.cluster.supervisor.role_state import RoleState
@@ -89,7 +90,8 @@ class Joining:
         self._check_up()
         supervisor = self._supervisor
         if LAPTOP not in supervisor.roles:
-            fields = laptop_fields(supervisor.plan)
+            supervisor.laptop = plan_laptop(supervisor.plan)
+            fields = zygote_fields(supervisor.laptop)
             supervisor.plan.node_root(LAPTOP).mkdir(parents=True, exist_ok=True)
             state = supervisor.roles[LAPTOP] = RoleState(LAPTOP, node=fields)
             supervisor.spawn(state)
@@ -110,7 +112,7 @@ class Joining:
     async def _leave(self, name: str, volumes: list[str]) -> str | None:
         supervisor = self._supervisor
         async with self._removing:
-            nodes = {node.spec.name: node for node in supervisor.plan.nodes}
+            nodes = {n.spec.name: n for n in supervisor.plan.nodes if not n.spec.is_client}
             if name not in nodes:
                 raise UsageError(f"unknown node {name!r} (available: {', '.join(nodes)})")
             remove_node(supervisor.plan, name)  # it refuses the last one
@@ -118,6 +120,7 @@ class Joining:
             state.is_leaving = True
             state.be_fast()
             supervisor.cancel_restart(name)
+            supervisor.topology.update()
             self._log.info("%s leaves", name)
             if state.pid and not state.fault:
                 await give_back(supervisor.plan.socket(name))
@@ -127,6 +130,7 @@ class Joining:
                 self._log.warning("%s", warning)
             supervisor.plan = remove_node(supervisor.plan, name)  # others may have joined meanwhile
             del supervisor.roles[name]
+            supervisor.topology.update()
             await forget_node(supervisor.node_sockets(), nodes[name])
             await asyncio.to_thread(delete_files, supervisor.plan.node_root(name), volumes)
             return warning

@@ -1,27 +1,29 @@
-"""The laptop: a machine outside the cluster, with a way to its nodes and to the API server.
+"""The laptop: a client with SSH access to the nodes and a kubeconfig for the API server.
 
-It runs from the first command on it (``podwire shell laptop``) to the cluster's end, and keeps its
-files as nodes do.
+It starts with the first command on it (``podwire shell laptop``) and runs until the cluster stops.
+Its files persist like those of nodes.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import NodeSpec
 from podwire.emulator.cluster.spec.plan import loopback_is_routable
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
 
 LAPTOP: Final = "laptop"
 # The last part of its real address 127.X.0.N; those of nodes begin at 127.X.1.1.
 HOST_OFFSET: Final = 201
 
 
-def laptop_fields(plan: ClusterPlan) -> dict[str, Any]:
-    """What the zygote must be told of it; raises UsageError if there is no address for it."""
+def plan_laptop(plan: ClusterPlan) -> NodePlan:
+    """Choose the laptop's addresses; raises UsageError if none is left."""
     if not loopback_is_routable():
         raise UsageError(
             "a laptop requires a separate loopback address for each node, which this host does "
@@ -35,14 +37,8 @@ def laptop_fields(plan: ClusterPlan) -> dict[str, Any]:
     ip = next((network.host(each) for each in offsets if network.host(each) not in taken), None)
     if ip is None:
         raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
-    return {
-        "name": LAPTOP,
-        "ip": ip,
-        "length": network.length,
-        "gateway": spec.gateway,
-        "host": f"127.{plan.block}.0.{HOST_OFFSET}",
-        "is_client": True,
-    }
+    laptop = NodeSpec(LAPTOP, ip, network, spec.gateway, has_kubelet=False, is_client=True)
+    return replace(plan.nodes[0], spec=laptop, host=f"127.{plan.block}.0.{HOST_OFFSET}")
 
 
 async def introduce_nodes(plan: ClusterPlan) -> None:

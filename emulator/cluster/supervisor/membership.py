@@ -1,4 +1,4 @@
-"""Nodes that join and leave a running cluster."""
+"""Changes a running cluster's plan and stored files when nodes are added or removed."""
 
 from __future__ import annotations
 
@@ -111,11 +111,12 @@ def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
     known, now = ({node.spec.name: node for node in each.nodes} for each in (before, plan))
     return {
         "left": [name for name, node in known.items() if now.get(name) != node],
-        "joined": [_fields(node) for name, node in now.items() if known.get(name) != node],
+        "joined": [zygote_fields(node) for name, node in now.items() if known.get(name) != node],
     }
 
 
-def _fields(node: NodePlan) -> dict[str, Any]:
+def zygote_fields(node: NodePlan) -> dict[str, Any]:
+    """Describe a machine that is not in the zygote's plan."""
     spec = node.spec
     return {
         "name": spec.name,
@@ -124,4 +125,5 @@ def _fields(node: NodePlan) -> dict[str, Any]:
         "gateway": spec.gateway,
         "host": node.host,
         "zone": spec.zone,
+        "is_client": spec.is_client,
     }

@@ -165,13 +165,13 @@ class Start:
 
     def _report(self, lacks: Sequence[str] = ()) -> None:
         """``lacks`` are the daemons that the first late role waits for."""
-        late, nodes = self._late(), len(self._plan.nodes)
-        ready = nodes - sum(name not in ROLES for name in late)
+        late, nodes = self._late(), {node.name for node in self._plan.spec.nodes}
+        ready = len(nodes.difference(late))
         if lacks:
             late[0] += f" ({', '.join(lacks)})"
         if not late and (alone := self._alone()):
             late = [f"the routes of {len(alone)} nodes"]
-        self._on_step(Step(ready, nodes, _named(late, 1)))
+        self._on_step(Step(ready, len(nodes), _named(late, 1)))
 
     async def _keep_reporting(self) -> None:
         while True:

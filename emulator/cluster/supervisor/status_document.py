@@ -1,4 +1,4 @@
-"""What a supervisor says of its cluster."""
+"""Builds a supervisor's status document: the topology, and the processes behind it."""
 
 from __future__ import annotations
 
@@ -10,13 +10,19 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.cluster.supervisor.role_state import RoleState
+    from podwire.emulator.net.topology import Topology
 
 
 def status_document(
-    plan: ClusterPlan, roles: Mapping[str, RoleState], lifetime: Lifetime, *, is_up: bool
+    plan: ClusterPlan,
+    roles: Mapping[str, RoleState],
+    topology: Topology,
+    lifetime: Lifetime,
+    *,
+    is_up: bool,
 ) -> dict[str, Any]:
     """The document that ``podwire status -o json`` prints."""
 
@@ -28,8 +34,25 @@ def status_document(
             "restarts": state.restarts,
             "last_exit": state.last_exit,
             "fault": state.fault,
-            # How long it stands still at a time: ``podwire slow``.
+            # The length of its pauses: ``podwire slow``.
             "pause_s": state.pause_s,
+        }
+
+    def machine(node: NodePlan) -> dict[str, Any]:
+        modeled = topology.by_name[node.spec.name]
+        return {
+            "name": modeled.name,
+            # Its name in Kubernetes, "" if it is not a Kubernetes node.
+            "node_name": plan.spec.node_name(node.spec) if modeled.kind == "node" else "",
+            "ip": format_ip(modeled.ip),
+            "zone": modeled.zone,
+            "underlay": node.host,
+            "vxlan_port": node.vxlan_port,
+            "carrier_port": node.carrier_port,
+            "kubelet_port": node.kubelet_port,
+            "control": str(plan.socket(modeled.name)),
+            **({} if modeled.kind == "client" else plan.network_status(node)),
+            **process(modeled.name),
         }
 
     etcd: dict[str, Any] = {"name": "etcd", "endpoints": list(plan.etcd_endpoints)}
@@ -55,20 +78,13 @@ def status_document(
             "server": plan.server,
             **process("controlplane"),
         },
-        "nodes": [
-            {
-                "name": node.spec.name,
-                # Its name in Kubernetes, "" if it is no Kubernetes node.
-                "node_name": plan.spec.node_name(node.spec) if node.spec.has_kubelet else "",
-                "ip": format_ip(node.spec.ip),
-                "underlay": node.host,
-                "vxlan_port": node.vxlan_port,
-                "carrier_port": node.carrier_port,
-                "kubelet_port": node.kubelet_port,
-                "control": str(plan.socket(node.spec.name)),
-                **plan.network_status(node),
-                **process(node.spec.name),
-            }
-            for node in plan.nodes
-        ],
+        "nodes": [machine(node) for node in plan.nodes if not node.spec.is_client],
+        "clients": [machine(node) for node in plan.nodes if node.spec.is_client],
+        **topology_fields(topology),
     }
+
+
+def topology_fields(topology: Topology) -> dict[str, Any]:
+    """Return the fields of the status document that describe the topology."""
+    document = topology.to_json()
+    return {"links": document["links"], "topology": document}

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.host.control.client import TypedClient
+from podwire.emulator.net import events
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -29,6 +30,11 @@ class SupervisorClient(TypedClient):
     async def restart(self, role: str) -> int:
         """Kill a component's process, which is then restarted; return the old PID."""
         return cast("int", await self._call(SupervisorMethod.RESTART, role=role))
+
+    async def topology_events(self, after: int | None) -> tuple[int, list[events.Event]]:
+        """Wait for the events after a version (None: a snapshot); return the new one with them."""
+        found = await self._call(SupervisorMethod.TOPOLOGY_EVENTS, after=after)
+        return found["version"], [*map(events.from_json, found["events"])]
 
     # Membership
 

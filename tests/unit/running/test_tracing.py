@@ -11,11 +11,13 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.trace import _run
 from podwire.emulator.cluster.client.tracing import Target, _target
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.kube.client.errors import ApiError
 
 NODES = {
     "nodes": [{"name": "node-0", "ip": "172.17.4.101"}],
-    "etcd": {"ip": "172.17.4.51"},
+    "topology": default_topology(load_spec(None)).to_json(),
     "controlplane": {},
 }
 SPECS: dict[str, dict[str, Any]] = {

@@ -1,0 +1,75 @@
+"""Publishes a running cluster's topology and its events, with processes and in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.emulator.net import events
+from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, ProcessFault
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.topology import ActiveFault, State, Topology
+
+_FAULT_STATES: Final[Mapping[str, State]] = {
+    CRASH: "crashed",
+    POWEROFF: "powered-off",
+    HANG: "hung",
+}
+
+
+def with_state(
+    topology: Topology, states: Mapping[str, State], faults: Iterable[ActiveFault]
+) -> Topology:
+    """Return a planned topology with the active faults and the machines' states.
+
+    A fault that stops a machine overrides its entry in ``states``; the default is "running".
+    """
+    faults, states = tuple(faults), dict(states)
+    for fault in (each.fault for each in faults):
+        if isinstance(fault, ProcessFault) and not fault.program and fault.kind in _FAULT_STATES:
+            states[fault.machine] = _FAULT_STATES[fault.kind]
+    machines = tuple(
+        each if (state := states.get(each.name, "running")) == each.state
+        else replace(each, state=state)
+        for each in topology.machines
+    )  # fmt: skip
+    return replace(topology, machines=machines, faults=faults)
+
+
+class LiveTopology:
+    """Serves the control method ``topology_events``.
+
+    Readers request the events after the last version that they have seen, so a slow reader occupies
+    no buffer.  Changes cost nothing until the first reader appears.
+    """
+
+    def __init__(self, observe: Callable[[], Topology]) -> None:
+        """``observe`` returns the current value."""
+        self._observe = observe
+        self._history: events.History | None = None
+        self._published = asyncio.Event()
+
+    def current(self) -> Topology:
+        """Return the value that a reader has after all events so far."""
+        self.update()
+        return self._observe() if self._history is None else self._history.topology
+
+    def update(self) -> None:
+        """Publish what has changed; call it after each change of machines or faults."""
+        if self._history is not None:
+            self._history.publish(self._observe())
+            self._published.set()
+
+    async def serve(self, call: Call) -> dict[str, Any]:
+        """Wait for events after the version ``after``; without one, return a snapshot."""
+        after = call.param("after", int, None)
+        history = self._history = self._history or events.History(self._observe())
+        while not (found := history.since(after)):
+            self._published.clear()
+            await self._published.wait()
+        return {"version": history.version, "events": [*map(events.to_json, found)]}
