@@ -18,7 +18,6 @@ from podwire.emulator.kube.client.errors import ApiError
 NODES = {
     "nodes": [{"name": "node-0", "ip": "172.17.4.101"}],
     "topology": default_topology(load_spec(None)).to_json(),
-    "controlplane": {},
 }
 SPECS: dict[str, dict[str, Any]] = {
     "web": {"clusterIP": "10.3.0.9"},
@@ -67,6 +66,7 @@ async def target(text: str, *, udp: bool = False) -> Target:
         ("web.shop:80", "10.3.0.9", 80),
         ("web.shop.svc.cluster.local:80", "10.3.0.9", 80),
         ("etcd:2379", "172.17.4.51", 2379),
+        ("gateway", "172.17.4.1", 0),
     ],
 )
 async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
@@ -85,7 +85,6 @@ async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
             "'nobody' is not an address, a node, or a pod or Service in namespace 'shop'",
         ),
         ("example.org.uk", "'example.org.uk' is not an address"),
-        ("controlplane", "'controlplane' is not an address"),
         ("pod:\N{SUPERSCRIPT TWO}", "is not a port"),
         ("pod:0", "is not a port"),
         ("pod:" + "9" * 5000, "is not a port"),
