@@ -5,13 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from podwire.agents.bird.core.config import Dest
-from podwire.agents.bird.core.machine.kernel import (
-    PROTOCOL,
-    Interface,
-    InterfaceAddress,
-    KernelNextHop,
-    KernelRoute,
-)
+from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
+from podwire.agents.bird.core.machine.kernel import PROTOCOL, KernelNextHop, KernelRoute
 from podwire.agents.bird.core.net import Net
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.core import texts
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.workloads.image import Reference, familiar_repository, full_name
+from podwire.emulator.host.oci.core.references import Reference, familiar_repository, full_name
 from podwire.emulator.userland.workloads.registry import ImageNotFoundError, PullError
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.host.oci.core.references import Reference, familiar
 from podwire.emulator.host.oci.notices import warn
 from podwire.emulator.userland.images.table import default_registry, print_all
-from podwire.emulator.userland.workloads.image import Reference, familiar
 from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 
 if TYPE_CHECKING:

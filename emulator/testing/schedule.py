@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.base.single_error import single_error
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable, Mapping

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.etcd.core.identity import DEFAULT_PEER_URL, DEFAULT_TOKEN
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.bird.core.config import BgpConfig
-    from podwire.agents.bird.core.routes.rib import Path as Route
+    from podwire.agents.bird.core.path import Path as Route
 
 OURS, OUR_ID = "127.0.104.1", "10.10.64.1"
 THEIRS, THEIR_ID = "127.0.104.2", "10.10.64.2"

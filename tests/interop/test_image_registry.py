@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.pulling import NotFoundError, pull
 from podwire.emulator.host.oci.store import ImageStore
-from podwire.emulator.userland.workloads.image import Reference
 from tests.support.docker_registry import (
     NO_REGISTRY,
     installed_registry,

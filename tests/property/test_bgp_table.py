@@ -11,9 +11,10 @@ from podwire.agents.bird.core.config import Dest
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.messages.attributes import Attrs
 from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.path import Path
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.nexthop import Resolver
-from podwire.agents.bird.core.routes.rib import Path, Table
+from podwire.agents.bird.core.routes.rib import Table
 
 KEYS = [Net.parse(f"10.{i}.0.0/16").key for i in range(4)]
 

@@ -10,7 +10,7 @@ import random
 import re
 from typing import TYPE_CHECKING
 
-from podwire.agents.bird.core.machine.kernel import Interface, InterfaceAddress, KernelRoute
+from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
 from podwire.agents.bird.core.net import Net
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.ctl.core.reply import Dialect
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.bird.core.config import SpeakerConfig
+    from podwire.agents.bird.core.machine.kernel import KernelRoute
 
 LO = Interface(
     1, "lo", True, True, 65536, (InterfaceAddress(b"\x7f\0\0\1", 8, "host"),), loopback=True

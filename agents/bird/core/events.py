@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import BfdOptions
-    from podwire.agents.bird.core.session.fsm import State
+    from podwire.agents.bird.core.states import State
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from podwire.agents.bird.core.net import Afi, Net
-from podwire.agents.bird.core.session.fsm import State
-from podwire.agents.bird.core.session.speaker_interface import ProtoState
+from podwire.agents.bird.core.states import ProtoState, State
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -20,8 +19,8 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.filters.language import Source
     from podwire.agents.bird.core.messages.attributes import Attrs
     from podwire.agents.bird.core.messages.capabilities import Capabilities
+    from podwire.agents.bird.core.path import NextHop, Path
     from podwire.agents.bird.core.routes.channel import Channel, Stats
-    from podwire.agents.bird.core.routes.rib import NextHop, Path
     from podwire.agents.bird.core.session.peer import Peer
     from podwire.agents.bird.core.speaker import Speaker
 

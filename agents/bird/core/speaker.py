@@ -26,7 +26,7 @@ from podwire.agents.bird.core.routes.nexthop import Resolver
 from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.schedule import PeerSchedule
 from podwire.agents.bird.core.session.peer import Peer
-from podwire.agents.bird.core.session.speaker_interface import ProtoState
+from podwire.agents.bird.core.states import ProtoState
 
 if TYPE_CHECKING:
     import random

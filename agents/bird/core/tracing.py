@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from podwire.agents.bird.core.machine.kernel import Interface, InterfaceAddress
+    from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
     from podwire.agents.bird.core.net import Afi
-    from podwire.agents.bird.core.routes.rib import Path
-    from podwire.agents.bird.core.session.speaker_interface import ProtoState
+    from podwire.agents.bird.core.path import Path
+    from podwire.agents.bird.core.states import ProtoState
 
 
 class Trace(Protocol):

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.session.fsm import State
+from podwire.agents.bird.core.states import State
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.session.peer import Peer

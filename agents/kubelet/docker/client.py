@@ -12,10 +12,10 @@ from podwire.agents.kubelet.docker.core.inspection import document
 from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.oci.core.references import familiar_repository, names_image
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.gotemplate import render
-from podwire.emulator.userland.workloads.image import familiar_repository, names_image
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -12,7 +12,7 @@ from podwire.agents.kubelet.docker.core.record import (
     DockerContainer,
     docker_name,
 )
-from podwire.emulator.userland.workloads.image import full_name, names_image
+from podwire.emulator.host.oci.core.references import full_name, names_image
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

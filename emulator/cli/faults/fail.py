@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.failing import check_names, fail
 from podwire.emulator.cluster.supervisor.process_faults import SLOW
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     import argparse

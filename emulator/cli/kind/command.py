@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.cli.kind import clusters, kubeconfig
 from podwire.emulator.cli.kind.images import (
     Destination,
@@ -28,7 +29,6 @@ from podwire.emulator.cli.kind.ownership import kind_clusters
 from podwire.emulator.cluster.spec.cluster_file import check_cluster_name
 from podwire.emulator.cluster.spec.kind_config.validation import DEFAULT_NAME
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Callable

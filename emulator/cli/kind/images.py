@@ -10,9 +10,9 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.images import is_built_in, load_archive
 from podwire.emulator.cluster.state.home import image_folder
 from podwire.emulator.cluster.state.stored import read_record
+from podwire.emulator.host.oci.core.references import Reference, familiar
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.host.oci.notices import warn
-from podwire.emulator.userland.workloads.image import Reference, familiar
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

@@ -117,7 +117,7 @@ class Fields:
         self.declare(name, minimum=0, maximum=0)
         if name not in self:
             return default
-        from podwire.emulator.kube.apimachinery.times import parse_duration_s
+        from podwire.emulator.base.go_duration import parse_duration_s
 
         seconds = parse_duration_s(str(value))
         if seconds is None or seconds < low:

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.core.references import familiar
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.store import ImageStore, change
-from podwire.emulator.userland.workloads.image import familiar
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.workloads.image import Reference
+    from podwire.emulator.host.oci.core.references import Reference
 
 PROGRAMS: Final = ("docker", "podman")
 # An engine that does not answer counts as one that is not there.

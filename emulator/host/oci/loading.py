@@ -17,9 +17,9 @@ from podwire.emulator.host.oci.core.documents import (
     MAX_LAYERS,
     ImageError,
 )
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.notices import warn
 from podwire.emulator.host.oci.unpacking import PIECE, ZSTD, damage_errors, decompressor
-from podwire.emulator.userland.workloads.image import Reference
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

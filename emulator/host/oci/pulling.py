@@ -22,12 +22,12 @@ from podwire.emulator.host.oci.core.documents import (
     is_index,
     read_document,
 )
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.engines import load_from_engine
 from podwire.emulator.host.oci.loading import architecture
 from podwire.emulator.host.oci.registry_config import Credentials, read_endpoints
 from podwire.emulator.host.oci.store import change
 from podwire.emulator.host.oci.unpacking import MAX_LAYER_BYTES
-from podwire.emulator.userland.workloads.image import Reference
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -34,9 +34,9 @@ from podwire.emulator.host.oci.core.records import (
     read_record,
     write_record,
 )
+from podwire.emulator.host.oci.core.references import full_name
 from podwire.emulator.host.oci.node_images import all_node_records
 from podwire.emulator.host.oci.unpacking import unpack
-from podwire.emulator.userland.workloads.image import full_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from typing import IO
 
     from podwire.emulator.host.oci.core.documents import Config
-    from podwire.emulator.userland.workloads.image import Reference
+    from podwire.emulator.host.oci.core.references import Reference
 
 T = TypeVar("T")
 

@@ -12,8 +12,8 @@ import re
 import zoneinfo
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -4,12 +4,7 @@ from __future__ import annotations
 
 import datetime
 import functools
-import re
-from typing import Any, Final
-
-_UNITS_S: Final = {
-    "ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0
-}  # fmt: skip
+from typing import Any
 
 
 def rfc3339(epoch_s: float) -> str:
@@ -70,15 +65,3 @@ def age(timestamp: Any, now: float) -> str:
     """``5m``, ``<unknown>`` where there is no timestamp."""
     at = parse_rfc3339(timestamp)
     return "<unknown>" if at is None else human_duration(now - at)
-
-
-def parse_duration_s(text: str) -> float | None:
-    """Return a Go duration (``1h30m``, ``500ms``, ``0``) in seconds, None if it is none."""
-    if text == "0":
-        return 0.0
-    sign = -1.0 if text.startswith("-") else 1.0
-    rest = text.lstrip("+-")
-    parts = re.findall(r"(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h)", rest)
-    if not parts or "".join(number + unit for number, unit in parts) != rest:
-        return None
-    return sign * sum(float(number) * _UNITS_S[unit] for number, unit in parts)

@@ -1,4 +1,4 @@
-"""The description of an image, and the names by which images are pulled."""
+"""The description of an emulated image."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.oci.core.references import Reference
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Container, Mapping
@@ -14,8 +15,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import Command
     from podwire.emulator.userland.workloads.context import Program
 
-DEFAULT_REGISTRY: Final = "docker.io"
-LEGACY_REGISTRY: Final = "index.docker.io"
 # Present and former registries of the Kubernetes project's images.
 KUBERNETES_REGISTRIES: Final = (
     "registry.k8s.io",
@@ -30,79 +29,7 @@ DISTRIBUTIONS: Final = frozenset(
     ("latest", "", "alpine", "slim", "trixie", "bookworm", "bullseye", "buster", "stretch",
      "jessie", "wheezy")
 )  # fmt: skip
-# Grammar of distribution/reference, without the port's range.
-_REFERENCE = re.compile(
-    r"(?P<name>(?:(?:[a-zA-Z0-9](?:[a-zA-Z0-9.-]*[a-zA-Z0-9])?|\[[a-fA-F0-9:]+\])(?::[0-9]+)?/)?"
-    r"[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*(?:/[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*)*)"
-    r"(?::(?P<tag>\w[\w.-]{0,127}))?(?:@(?P<digest>sha256:[0-9a-f]{64}))?",
-    re.ASCII,
-)
 _VERSION = re.compile(r"v?(\d+(?:\.\d+)*)")
-
-
-class Reference(NamedTuple):
-    """A normalised image name: repository (``docker.io/library/nginx``), tag, digest."""
-
-    repository: str
-    tag: str
-    digest: str
-
-    @classmethod
-    def parse(cls, text: str) -> Reference:
-        """Normalise like docker; raises UsageError with the kubelet's text for InvalidImageName."""
-        match = _REFERENCE.fullmatch(text)
-        if match is None:
-            raise UsageError(
-                f'Failed to apply default image tag "{text}": couldn\'t parse image name '
-                f'"{text}": invalid reference format'
-            )
-        digest = match["digest"] or ""
-        tag = match["tag"] or ("" if digest else "latest")
-        return cls(full_repository(match["name"]), tag, digest)
-
-    def __str__(self) -> str:
-        tag = f":{self.tag}" if self.tag else ""
-        digest = f"@{self.digest}" if self.digest else ""
-        return f"{self.repository}{tag}{digest}"
-
-
-def full_repository(name: str) -> str:
-    """Normalize a repository: ``nginx`` and ``docker.io/nginx`` are ``docker.io/library/nginx``."""
-    host, slash, path = name.partition("/")
-    is_host = "." in host or ":" in host or host == "localhost" or host != host.lower()
-    if not (slash and is_host):
-        host, path = DEFAULT_REGISTRY, name
-    if host not in (DEFAULT_REGISTRY, LEGACY_REGISTRY):
-        return name
-    return f"{DEFAULT_REGISTRY}/{path if '/' in path else f'library/{path}'}"
-
-
-def full_name(text: str) -> str:
-    """Normalize an image name for comparisons; a malformed name equals only itself."""
-    try:
-        return str(Reference.parse(text))
-    except UsageError:
-        return text
-
-
-def names_image(text: str, image: str) -> bool:
-    """Return whether ``text`` names the image, or its repository with any tag."""
-    name = full_name(image)
-    return full_name(text) == name or name.startswith(
-        (f"{full_repository(text)}:", f"{full_repository(text)}@")
-    )
-
-
-def familiar_repository(repository: str) -> str:
-    """Return the shortest spelling: ``redis`` for ``docker.io/library/redis``."""
-    path = repository.removeprefix(f"{DEFAULT_REGISTRY}/")
-    spellings = (path.removeprefix("library/"), path)
-    return next((each for each in spellings if full_repository(each) == repository), repository)
-
-
-def familiar(reference: Reference) -> str:
-    """The name as people write it: ``redis:7`` for ``docker.io/library/redis:7``."""
-    return str(reference._replace(repository=familiar_repository(reference.repository)))
 
 
 class File(NamedTuple):

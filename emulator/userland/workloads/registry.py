@@ -10,12 +10,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.userland.workloads.image import (
-    DEFAULT_REGISTRY,
-    NoSuchTagError,
-    PulledImage,
-    Reference,
-)
+from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY, Reference
+from podwire.emulator.userland.workloads.image import NoSuchTagError, PulledImage
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

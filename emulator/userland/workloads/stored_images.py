@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Final
 
 import podwire
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.engines import engines
-from podwire.emulator.userland.workloads.image import Image, PulledImage, Reference
+from podwire.emulator.userland.workloads.image import Image, PulledImage
 from podwire.emulator.userland.workloads.registry import (
     ImageNotFoundError,
     ImageRegistry,

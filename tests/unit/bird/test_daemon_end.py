@@ -18,7 +18,7 @@ from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import speaker_config
 
 if TYPE_CHECKING:
-    from podwire.agents.bird.core.machine.kernel import Interface
+    from podwire.agents.bird.core.interfaces import Interface
 
 
 class CountingPort(NamespacePort):

@@ -31,11 +31,12 @@ from podwire.agents.bird.core.messages.attributes import (
     format_path,
 )
 from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.path import HostEntry, NextHop, Path
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.decision import mergeable, select
 from podwire.agents.bird.core.routes.export import ExportContext, exported_attributes, may_export
-from podwire.agents.bird.core.routes.nexthop import HostEntry, Resolver
-from podwire.agents.bird.core.routes.rib import NextHop, Path, Table
+from podwire.agents.bird.core.routes.nexthop import Resolver
+from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.session.error_wait import ErrorWait
 from podwire.agents.bird.core.snapshot import exported
 from tests.support.bgp_speakers import World, bgp, channel, speaker_config

@@ -41,7 +41,8 @@ from tests.support.bgp_speakers import HandPeer, bgp, channel, speaker_config
 from tests.support.bgp_updates import update
 
 if TYPE_CHECKING:
-    from podwire.agents.bird.core.machine.kernel import Interface, KernelRoute
+    from podwire.agents.bird.core.interfaces import Interface
+    from podwire.agents.bird.core.machine.kernel import KernelRoute
     from podwire.emulator.net.stack.netns import NetNs
 
 """Calico's own settings."""

@@ -19,11 +19,12 @@ from podwire.agents.bird.core.filters.language import (
 )
 from podwire.agents.bird.core.messages.attributes import Attrs
 from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.path import HostEntry, NextHop, Path
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.export import ExportContext
 from podwire.agents.bird.core.routes.filter_cache import MAX_CONTEXTS, FilterCache
-from podwire.agents.bird.core.routes.nexthop import HostEntry, Resolver
-from podwire.agents.bird.core.routes.rib import NextHop, Path, Table
+from podwire.agents.bird.core.routes.nexthop import Resolver
+from podwire.agents.bird.core.routes.rib import Table
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.netlink import NamespacePort
 from tests.support.bgp_node import config, node

@@ -15,12 +15,8 @@ from podwire.agents.bird.core.config import (
     KernelConfig,
 )
 from podwire.agents.bird.core.filters.language import Accept, Filter, If, Reject, net_in
-from podwire.agents.bird.core.machine.kernel import (
-    Interface,
-    InterfaceAddress,
-    KernelNextHop,
-    KernelRoute,
-)
+from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
+from podwire.agents.bird.core.machine.kernel import KernelNextHop, KernelRoute
 from podwire.agents.bird.core.messages.capabilities import Capabilities
 from podwire.agents.bird.core.messages.message import UPDATE
 from podwire.agents.bird.core.net import Net, parse_address

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from types import SimpleNamespace
 
-from podwire.agents.bird.core.session.fsm import State
+from podwire.agents.bird.core.states import State
 from podwire.agents.calico.parts.readiness import PEERS_TIMEOUT_S, until_established
 from podwire.emulator.net.sim.loop import SimLoop
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.cli.main import main
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 from podwire.etcd.core.identity import derive_ids
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 from podwire.etcd.server.flags import names, read

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.oci.core.references import Reference, familiar, names_image
 from podwire.emulator.userland.images.table import IMAGES, default_registry
 from podwire.emulator.userland.nginx.pages import error_body, page_time, welcome_page
-from podwire.emulator.userland.workloads.image import Reference, familiar, names_image
 from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 from podwire.emulator.userland.workloads.web_site import log_time
 

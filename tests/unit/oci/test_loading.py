@@ -16,10 +16,10 @@ import pytest
 
 from podwire.emulator.cli.main import main
 from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.host.oci.unpacking import unpack
-from podwire.emulator.userland.workloads.image import Reference
 from tests.support.image_archives import (
     MACHINE,
     digest,

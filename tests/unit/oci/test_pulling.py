@@ -16,9 +16,9 @@ from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.host.oci.core import registries
 from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.pulling import NotFoundError, pull
 from podwire.emulator.host.oci.store import ImageStore
-from podwire.emulator.userland.workloads.image import Reference
 from tests.support.image_archives import entry, image, pack
 from tests.support.image_registry import TOKEN, serve_images
 

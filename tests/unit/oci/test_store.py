@@ -10,10 +10,10 @@ import pytest
 
 from podwire.emulator.cli.kind import images as kind_images
 from podwire.emulator.cli.main import main
+from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.images.table import image_modules
-from podwire.emulator.userland.workloads.image import Reference
 from podwire.emulator.userland.workloads.stored_images import (
     RealImage,
     RegistryWithStore,

@@ -57,7 +57,6 @@ from podwire.agents.bird.core.net import Afi, Net
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.bird.core.routes.rib import Path
 
 # Bits of ``Verdict.fresh``: the filter itself set these (BIRD's EAF_FRESH).
 FRESH_NEXT_HOP: Final = 1
@@ -160,14 +159,6 @@ def finish(outcome: Verdict | Branch, afi: Afi, key: bytes) -> Verdict:
 def evaluate(filter_: Filter, net: Net, attrs: Attrs, context: FilterContext) -> Verdict:
     """The verdict for one route."""
     return finish(specialise(filter_, attrs, context), net.afi, net.key)
-
-
-def filter_context(path: Path) -> FilterContext:
-    """What a filter can test of a path as it is now."""
-    nexthops = path.nexthops
-    return FilterContext(
-        path.channel.source, nexthops[0].dev if nexthops else "", path.channel.name
-    )
 
 
 def _run(rest: _Rest | None, attrs: Attrs, context: FilterContext, fresh: int) -> Verdict | Branch:

@@ -14,9 +14,9 @@ from podwire.agents.bird.core.config import Dest
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.messages.attributes import Attrs
 from podwire.agents.bird.core.net import Net
+from podwire.agents.bird.core.path import NextHop, Path
 from podwire.agents.bird.core.routes.channel import Channel
 from podwire.agents.bird.core.routes.decision import mergeable
-from podwire.agents.bird.core.routes.rib import NextHop, Path, Table
 from podwire.agents.bird.core.tracing import ExportTrace
 from podwire.emulator.base.errors import UsageError
 
@@ -24,7 +24,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.agents.bird.core.config import KernelConfig
+    from podwire.agents.bird.core.interfaces import Interface
+    from podwire.agents.bird.core.path import RouteSource
     from podwire.agents.bird.core.routes.nexthop import Resolver
+    from podwire.agents.bird.core.routes.rib import Table
     from podwire.agents.bird.core.tracing import Trace
 
 # The name of the kernel's routing protocol number 12.
@@ -33,30 +36,6 @@ PROTOCOL: Final = "bird"
 _NOT_ALIEN: Final = frozenset({"kernel", PROTOCOL})
 # Networks that one call of ``work`` writes into the kernel.
 SYNC_SLICE: Final = 1000
-
-
-@dataclass(frozen=True, slots=True)
-class InterfaceAddress:
-    """An address of an interface, 4 or 16 bytes, with its prefix length."""
-
-    address: bytes
-    length: int
-    scope: str = "global"
-
-
-@dataclass(frozen=True, slots=True)
-class Interface:
-    """One interface as the device protocol sees it."""
-
-    index: int
-    name: str
-    up: bool
-    running: bool
-    mtu: int
-    addresses: tuple[InterfaceAddress, ...] = ()
-    broadcast: bool = True
-    multicast: bool = True
-    loopback: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,12 +130,12 @@ class KernelProtocol:
         self._dirty.update(dict.fromkeys(keys))
 
     def path_changed(
-        self, keys: Sequence[bytes], channel: Channel, path_id: int, path: Path | None
+        self, keys: Sequence[bytes], channel: RouteSource, path_id: int, path: Path | None
     ) -> None:
         """As ``rib.Exporter``."""
         self._dirty.update(dict.fromkeys(keys))
 
-    def path_ids_waiting(self, channel: Channel) -> Iterable[int]:
+    def path_ids_waiting(self, channel: RouteSource) -> Iterable[int]:
         """As ``rib.Exporter``: the kernel has no identifiers."""
         return ()
 

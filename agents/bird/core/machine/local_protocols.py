@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.bird.core.config import SpeakerConfig
-    from podwire.agents.bird.core.machine.kernel import Interface, KernelPort
+    from podwire.agents.bird.core.interfaces import Interface
+    from podwire.agents.bird.core.machine.kernel import KernelPort
     from podwire.agents.bird.core.routes.nexthop import Resolver
     from podwire.agents.bird.core.routes.rib import Table
     from podwire.agents.bird.core.tracing import Trace

@@ -9,14 +9,14 @@ from podwire.agents.bird.core.config import Dest
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.messages.attributes import Attrs
 from podwire.agents.bird.core.net import Afi, Net
+from podwire.agents.bird.core.path import NextHop, Path
 from podwire.agents.bird.core.routes.channel import Channel
-from podwire.agents.bird.core.routes.rib import NextHop, Path
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.bird.core.config import DirectConfig, StaticConfig, StaticRoute
-    from podwire.agents.bird.core.machine.kernel import Interface
+    from podwire.agents.bird.core.interfaces import Interface
     from podwire.agents.bird.core.routes.nexthop import Resolver
     from podwire.agents.bird.core.routes.rib import Table
 

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from podwire.agents.bird.core.events import Event
+    from podwire.agents.bird.core.path import Path
     from podwire.agents.bird.core.routes.channel import Channel
-    from podwire.agents.bird.core.routes.rib import Path
     from podwire.agents.bird.core.session.connection import Connection
     from podwire.agents.bird.core.session.peer import Peer
     from podwire.agents.bird.core.speaker import Speaker

@@ -14,12 +14,12 @@ from podwire.agents.bird.core.messages.attribute_encoder import encode
 from podwire.agents.bird.core.messages.attributes import AS_TRANS, ORIGIN_IGP, Attrs
 from podwire.agents.bird.core.messages.message import message
 from podwire.agents.bird.core.net import Afi
-from podwire.agents.bird.core.session.fsm import State
+from podwire.agents.bird.core.states import State
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from podwire.agents.bird.core.routes.rib import Path
+    from podwire.agents.bird.core.path import Path
     from podwire.agents.bird.core.speaker import Speaker
 
 TABLE_DUMP_V2: Final = 13

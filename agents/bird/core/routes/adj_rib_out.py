@@ -12,9 +12,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import LimitAction
-from podwire.agents.bird.core.filters.evaluation import Verdict, filter_context, finish, specialise
+from podwire.agents.bird.core.filters.evaluation import Verdict, finish, specialise
 from podwire.agents.bird.core.messages.attribute_encoder import encode
 from podwire.agents.bird.core.messages.update import announcements, withdrawals
+from podwire.agents.bird.core.path import filter_context
 from podwire.agents.bird.core.routes.export import exported_attributes, may_export
 from podwire.agents.bird.core.tracing import ExportTrace
 
@@ -23,9 +24,10 @@ if TYPE_CHECKING:
 
     from podwire.agents.bird.core.config import ChannelConfig
     from podwire.agents.bird.core.messages.attributes import Attrs
+    from podwire.agents.bird.core.path import Path, RouteSource
     from podwire.agents.bird.core.routes.channel import Channel
     from podwire.agents.bird.core.routes.export import ExportContext
-    from podwire.agents.bird.core.routes.rib import Path, Table
+    from podwire.agents.bird.core.routes.rib import Table
     from podwire.agents.bird.core.tracing import Trace
 
 # Networks that one call of ``work`` feeds, so that other tasks get their turn: about 5 ms.
@@ -69,7 +71,7 @@ class BgpExporter:
         self._nonclient_changes = (self._table.nonclient_updates, self._table.nonclient_withdraws)
         self._buckets: dict[Attrs, list[Sequence[bytes]]] = {}
         self._withdrawn: list[bytes] = []
-        self._dirty: dict[tuple[bytes, Channel | None, int], None] = {}
+        self._dirty: dict[tuple[bytes, RouteSource | None, int], None] = {}
         self._feed: list[bytes] = []
         self._feed_forced = False
         # True until the waiting feed has begun.
@@ -236,7 +238,7 @@ class BgpExporter:
         stats.exp_updates_rejected += len(keys) - len(left)
         return left
 
-    def _catch_up(self, items: list[tuple[bytes, Channel | None, int]]) -> None:
+    def _catch_up(self, items: list[tuple[bytes, RouteSource | None, int]]) -> None:
         for key, channel, path_id in items:
             if channel is None:
                 self.best_changed((key,), self._table.best(key))
@@ -263,7 +265,7 @@ class BgpExporter:
             self._offer(keys, path, b"", fresh=fresh)
 
     def path_changed(
-        self, keys: Sequence[bytes], channel: Channel, path_id: int, path: Path | None
+        self, keys: Sequence[bytes], channel: RouteSource, path_id: int, path: Path | None
     ) -> None:
         """As ``rib.Exporter``."""
         if self.congested or self.held:
@@ -286,7 +288,7 @@ class BgpExporter:
                 else:
                     self._offer((key,), mine, head)
 
-    def path_ids_waiting(self, channel: Channel) -> Iterable[int]:
+    def path_ids_waiting(self, channel: RouteSource) -> Iterable[int]:
         """As ``rib.Exporter``."""
         return (path_id for _, whose, path_id in self._dirty if whose is channel)
 

@@ -10,16 +10,18 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.config import Limit, LimitAction
-from podwire.agents.bird.core.filters.evaluation import Verdict, filter_context, finish, specialise
+from podwire.agents.bird.core.filters.evaluation import Verdict, finish, specialise
 from podwire.agents.bird.core.filters.language import ACCEPT_ALL, Filter, Source
 from podwire.agents.bird.core.messages.attributes import LLGR_STALE, NO_LLGR, has_community
+from podwire.agents.bird.core.path import filter_context
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.bird.core.net import Afi
+    from podwire.agents.bird.core.path import Path
     from podwire.agents.bird.core.routes.nexthop import Resolver
-    from podwire.agents.bird.core.routes.rib import Path, Table
+    from podwire.agents.bird.core.routes.rib import Table
     from podwire.agents.bird.core.tracing import Trace
 
 # Routes that one call of ``flush_some`` removes, so that other tasks get their turn.

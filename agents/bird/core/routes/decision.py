@@ -17,7 +17,7 @@ from podwire.agents.bird.core.messages.attributes import DEFAULT_LOCAL_PREF, pat
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.agents.bird.core.routes.rib import Path
+    from podwire.agents.bird.core.path import Path
 
 
 def _head(path: Path) -> tuple[int, int, int, int, int, int]:

@@ -25,8 +25,7 @@ from podwire.agents.bird.core.messages.attributes import (
 if TYPE_CHECKING:
     from podwire.agents.bird.core.config import ChannelConfig
     from podwire.agents.bird.core.filters.evaluation import Verdict
-    from podwire.agents.bird.core.routes.channel import Channel
-    from podwire.agents.bird.core.routes.rib import Path
+    from podwire.agents.bird.core.path import Path, RouteSource
 
 
 class ExportContext(NamedTuple):
@@ -49,7 +48,7 @@ class ExportContext(NamedTuple):
     neighbor: bytes = b""
 
 
-def may_export(path: Path, peer: Channel, context: ExportContext) -> bool:
+def may_export(path: Path, peer: RouteSource, context: ExportContext) -> bool:
     """bgp_preexport: split horizon, iBGP rules, well-known communities."""
     source = path.channel
     if source is peer:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.bird.core.filters.evaluation import Verdict, filter_context, finish, specialise
+from podwire.agents.bird.core.filters.evaluation import Verdict, finish, specialise
+from podwire.agents.bird.core.path import filter_context
 from podwire.agents.bird.core.routes.export import exported_attributes
 
 if TYPE_CHECKING:
@@ -16,8 +17,8 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.filters.language import Filter
     from podwire.agents.bird.core.messages.attributes import Attrs
     from podwire.agents.bird.core.net import Afi
+    from podwire.agents.bird.core.path import NextHop, Path
     from podwire.agents.bird.core.routes.export import ExportContext
-    from podwire.agents.bird.core.routes.rib import NextHop, Path
 
 # Results kept: a reflector's routes in one burst times its filters, and the kernel's.
 MAX_RESULTS: Final = 4096

@@ -10,22 +10,12 @@ from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from podwire.agents.bird.core.config import Dest
-from podwire.agents.bird.core.routes.rib import METRIC_UNKNOWN, NextHop, Table
+from podwire.agents.bird.core.path import METRIC_UNKNOWN, HostEntry, NextHop
 
 if TYPE_CHECKING:
     from collections.abc import Set
 
-
-class HostEntry:
-    """How a NEXT_HOP is resolved now."""
-
-    __slots__ = ("__weakref__", "address", "dest", "metric", "nexthops")
-
-    def __init__(self, address: bytes) -> None:
-        self.address = address
-        self.dest = Dest.UNREACHABLE
-        self.nexthops: tuple[NextHop, ...] = ()
-        self.metric = METRIC_UNKNOWN
+    from podwire.agents.bird.core.routes.rib import Table
 
 
 class Resolver:

@@ -1,17 +1,15 @@
-"""The routing table of one family: every protocol's routes, the best of each network.
+"""The routing table of one address family: all routes, and the best one of each network.
 
-A ``Path`` is shared by all networks that came with it in one message, and a table entry is that
-Path itself while the network has no other route: a million routes of one peer are a million slots
-of a dict.  Changes travel in bulk, as (keys, path), from message to message.
+While a network has only one route, its table entry is the shared ``Path`` itself, so a million
+routes of one peer cost a million dict slots.  Changes propagate in bulk, as (keys, path).
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from podwire.agents.bird.core.config import Dest
 from podwire.agents.bird.core.filters.language import Source
-from podwire.agents.bird.core.messages.attributes import LLGR_STALE, Attrs, has_community
+from podwire.agents.bird.core.path import HostEntry, Path, RouteSource
 from podwire.agents.bird.core.routes.decision import select
 from podwire.agents.bird.core.routes.filter_cache import FilterCache
 
@@ -19,106 +17,15 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.bird.core.net import Afi
-    from podwire.agents.bird.core.routes.channel import Channel
-    from podwire.agents.bird.core.routes.nexthop import HostEntry
     from podwire.agents.bird.core.tracing import Trace
 
-# BIRD's IGP_METRIC_UNKNOWN: a next hop behind a route that has no metric.
-METRIC_UNKNOWN: Final = 0x80000000
-
-
-class NextHop(NamedTuple):
-    """A resolved next hop; ``gateway`` is b"" for a network on the link itself."""
-
-    gateway: bytes
-    dev: str
-
-
-class Path:
-    """A route of a protocol, shared by all networks of one message.
-
-    Routes of BGP are resolved through ``hop``; other routes have their own ``dest`` and
-    ``nexthops``.  If ``generation`` is older than its channel's, the route is stale: the peer
-    restarted and has not repeated it.
-    """
-
-    __slots__ = (
-        "_dest",
-        "_nexthops",
-        "attrs",
-        "channel",
-        "generation",
-        "hop",
-        "learned_at",
-        "path_id",
-    )
-
-    def __init__(
-        self,
-        channel: Channel,
-        attrs: Attrs,
-        learned_at: float,
-        *,
-        path_id: int = 0,
-        hop: HostEntry | None = None,
-        dest: Dest = Dest.UNREACHABLE,
-        nexthops: tuple[NextHop, ...] = (),
-    ) -> None:
-        self.channel = channel
-        self.attrs = attrs
-        self.learned_at = learned_at
-        self.path_id = path_id
-        self.hop = hop
-        self.generation = channel.generation
-        self._dest = dest
-        self._nexthops = nexthops
-
-    def with_attrs(self, attrs: Attrs, hop: HostEntry | None) -> Path:
-        """A copy with other attributes, as an import filter makes it."""
-        other = Path(
-            self.channel,
-            attrs,
-            self.learned_at,
-            path_id=self.path_id,
-            hop=hop,
-            dest=self._dest,
-            nexthops=self._nexthops,
-        )
-        other.generation = self.generation
-        return other
-
-    @property
-    def dest(self) -> Dest:
-        """The destination now."""
-        return self._dest if self.hop is None else self.hop.dest
-
-    @property
-    def nexthops(self) -> tuple[NextHop, ...]:
-        """The next hops in force now; empty unless ``dest`` is unicast."""
-        return self._nexthops if self.hop is None else self.hop.nexthops
-
-    @property
-    def reachable(self) -> bool:
-        """False for a BGP route whose next hop has no route."""
-        return self.dest is not Dest.UNREACHABLE or self.hop is None
-
-    @property
-    def igp_metric(self) -> int:
-        """The distance to the next hop; METRIC_UNKNOWN without a metric."""
-        return 0 if self.hop is None else self.hop.metric
-
-    @property
-    def stale(self) -> bool:
-        """True while a restarted peer has not repeated it."""
-        return self.generation != self.channel.generation
-
-    @property
-    def long_lived_stale(self) -> bool:
-        """True for a route kept beyond the restart time (RFC 9494)."""
-        return has_community(self.attrs.communities, LLGR_STALE)
-
-
 Entry = Path | tuple[Path, ...]
+
+
+class Importer(RouteSource, Protocol):
+    """A route source that updates a table."""
+
+    trace: Trace | None
 
 
 class Exporter(Protocol):
@@ -141,11 +48,11 @@ class Exporter(Protocol):
         """
 
     def path_changed(
-        self, keys: Sequence[bytes], channel: Channel, path_id: int, path: Path | None
+        self, keys: Sequence[bytes], channel: RouteSource, path_id: int, path: Path | None
     ) -> None:
         """A route of these networks was added, changed or removed; only if ``wants_all_paths``."""
 
-    def path_ids_waiting(self, channel: Channel) -> Iterable[int]:
+    def path_ids_waiting(self, channel: RouteSource) -> Iterable[int]:
         """Path identifiers of a channel's routes that changes waiting here refer to."""
 
 
@@ -192,14 +99,14 @@ class Table:
         entry = self.routes.get(key)
         return entry[0] if isinstance(entry, tuple) else entry
 
-    def find(self, key: bytes, channel: Channel, path_id: int) -> Path | None:
+    def find(self, key: bytes, channel: RouteSource, path_id: int) -> Path | None:
         """A channel's route of a network."""
         for path in self.paths(key):
             if path.channel is channel and path.path_id == path_id:
                 return path
         return None
 
-    def path_ids(self, channel: Channel) -> set[int]:
+    def path_ids(self, channel: RouteSource) -> set[int]:
         """The path identifiers of a channel's routes and of changes that wait to be exported."""
         found = {
             path.path_id for _, paths in self.items() for path in paths if path.channel is channel
@@ -218,7 +125,7 @@ class Table:
         return [key for networks in self.igp.values() for key in networks.values()]
 
     def update(
-        self, channel: Channel, path_id: int, keys: Sequence[bytes], path: Path | None
+        self, channel: Importer, path_id: int, keys: Sequence[bytes], path: Path | None
     ) -> Updated:
         """Set or (None) remove a channel's route ``path_id`` of each network."""
         routes = self.routes
@@ -266,7 +173,7 @@ class Table:
         return result
 
     def _trace(
-        self, trace: Trace, channel: Channel, path_id: int, key: bytes, path: Path | None
+        self, trace: Trace, channel: RouteSource, path_id: int, key: bytes, path: Path | None
     ) -> None:
         """Trace what an update of one route is about to do."""
         have = self.paths(key)
@@ -285,7 +192,7 @@ class Table:
                 what = "removed [replaced]" if others else "removed [sole]"
             trace.imported(what, self.afi, key, mine)
 
-    def _remove_sole_paths(self, channel: Channel, path_id: int, keys: Sequence[bytes]) -> bool:
+    def _remove_sole_paths(self, channel: RouteSource, path_id: int, keys: Sequence[bytes]) -> bool:
         """Remove networks whose only route is one and the same Path of this channel."""
         routes = self.routes
         first = routes.get(keys[0])
@@ -304,7 +211,7 @@ class Table:
         return True
 
     def _update_each(
-        self, channel: Channel, path_id: int, keys: Sequence[bytes], path: Path | None
+        self, channel: RouteSource, path_id: int, keys: Sequence[bytes], path: Path | None
     ) -> tuple[Sequence[bytes], Updated]:
         routes = self.routes
         ignored = 0

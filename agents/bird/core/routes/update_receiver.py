@@ -33,7 +33,7 @@ from podwire.agents.bird.core.net import (
     split_nlri,
     split_path_nlri,
 )
-from podwire.agents.bird.core.routes.rib import Path
+from podwire.agents.bird.core.path import Path
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

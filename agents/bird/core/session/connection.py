@@ -19,7 +19,6 @@ from podwire.agents.bird.core.errors import (
     SEND_HOLD_TIMER_EXPIRED,
     BgpPeerError,
 )
-from podwire.agents.bird.core.messages.capabilities import Negotiated, negotiate
 from podwire.agents.bird.core.messages.message import (
     HEADER_SIZE,
     KEEPALIVE,
@@ -41,15 +40,17 @@ from podwire.agents.bird.core.session.fsm import (
     Action,
     ConnectionEnd,
     Input,
-    State,
 )
+from podwire.agents.bird.core.session.negotiation import negotiate
 from podwire.agents.bird.core.session.timers import ConnectionTimers
+from podwire.agents.bird.core.states import State
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Callable
 
     from podwire.agents.bird.core.config import BgpConfig
+    from podwire.agents.bird.core.messages.capabilities import Negotiated
 
 
 class Ending(NamedTuple):

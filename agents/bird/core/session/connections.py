@@ -18,11 +18,12 @@ from podwire.agents.bird.core.errors import (
 )
 from podwire.agents.bird.core.events import Dial, HangUp, StateChanged
 from podwire.agents.bird.core.messages.attributes import AS_TRANS
-from podwire.agents.bird.core.messages.capabilities import local_capabilities
 from podwire.agents.bird.core.messages.message import Notification, Open, RouteRefresh
 from podwire.agents.bird.core.session.connection import Connection
-from podwire.agents.bird.core.session.fsm import RANK, State
+from podwire.agents.bird.core.session.fsm import RANK
+from podwire.agents.bird.core.session.negotiation import local_capabilities
 from podwire.agents.bird.core.session.settings import source_address, ttl
+from podwire.agents.bird.core.states import State
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:

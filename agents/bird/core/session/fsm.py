@@ -21,18 +21,7 @@ from podwire.agents.bird.core.messages.message import (
     ROUTE_REFRESH,
     UPDATE,
 )
-
-
-class State(enum.StrEnum):
-    """RFC 4271's names."""
-
-    IDLE = "Idle"
-    CONNECT = "Connect"
-    ACTIVE = "Active"
-    OPEN_SENT = "OpenSent"
-    OPEN_CONFIRM = "OpenConfirm"
-    ESTABLISHED = "Established"
-
+from podwire.agents.bird.core.states import State
 
 # How far a connection is, for "the further of two".
 RANK: Final = {state: rank for rank, state in enumerate(State)}

@@ -11,7 +11,7 @@ restart time.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.bird.core.config import GracefulRestart, LimitAction
 from podwire.agents.bird.core.errors import (
@@ -37,9 +37,10 @@ from podwire.agents.bird.core.messages.message import Notification, shutdown_dat
 from podwire.agents.bird.core.session.connections import Connections
 from podwire.agents.bird.core.session.error_wait import ErrorWait
 from podwire.agents.bird.core.session.exchange import RouteExchange
-from podwire.agents.bird.core.session.fsm import ConnectionEnd, State
+from podwire.agents.bird.core.session.fsm import ConnectionEnd
 from podwire.agents.bird.core.session.settings import fixed_settings, source_address, ttl
-from podwire.agents.bird.core.session.speaker_interface import ProtoState, SpeakerInterface
+from podwire.agents.bird.core.session.speaker_interface import SpeakerInterface
+from podwire.agents.bird.core.states import ProtoState, State
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -53,10 +54,20 @@ if TYPE_CHECKING:
 MIN_CONNECT_DELAY_S: Final = 1.0
 
 
+class PeerOwner(SpeakerInterface, Protocol):
+    """The speaker, including its methods that take a peer."""
+
+    def register(self, peer: Peer) -> int:
+        """Return the number of a new connection."""
+
+    def touch(self, peer: Peer) -> None:
+        """Note that the peer has output, work or a new deadline."""
+
+
 class Peer:
     """A protocol of kind BGP."""
 
-    def __init__(self, config: BgpConfig, speaker: SpeakerInterface, now: float) -> None:
+    def __init__(self, config: BgpConfig, speaker: PeerOwner, now: float) -> None:
         self.config = config
         self.speaker = speaker
         self.proto_state = ProtoState.DOWN

@@ -1,8 +1,7 @@
-"""The states of a protocol, and what a BGP protocol uses of its speaker."""
+"""The part of the speaker that a BGP session uses."""
 
 from __future__ import annotations
 
-import enum
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
@@ -12,16 +11,6 @@ if TYPE_CHECKING:
     from podwire.agents.bird.core.net import Afi
     from podwire.agents.bird.core.routes.nexthop import Resolver
     from podwire.agents.bird.core.routes.rib import Table
-    from podwire.agents.bird.core.session.peer import Peer
-
-
-class ProtoState(enum.StrEnum):
-    """Protocol states (BIRD's PS_*), as ``show protocols`` prints them."""
-
-    DOWN = "down"
-    START = "start"
-    UP = "up"
-    FLUSH = "flush"
 
 
 class SpeakerInterface(Protocol):
@@ -49,9 +38,6 @@ class SpeakerInterface(Protocol):
     def emit(self, event: Event) -> None:
         """Queue an event for the shell."""
 
-    def register(self, peer: Peer) -> int:
-        """A new connection's number."""
-
     def unregister(self, number: int) -> None:
         """The connection has ended."""
 
@@ -60,6 +46,3 @@ class SpeakerInterface(Protocol):
 
     def check_recovery(self) -> None:
         """End the speaker's own graceful restart if it waits for no peer any more."""
-
-    def touch(self, peer: Peer) -> None:
-        """The peer has output, work or another deadline."""

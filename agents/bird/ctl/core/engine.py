@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.bird.core.events import Traced
 from podwire.agents.bird.core.net import Afi
-from podwire.agents.bird.core.session.speaker_interface import ProtoState
 from podwire.agents.bird.core.snapshot import protocols, status
+from podwire.agents.bird.core.states import ProtoState
 from podwire.agents.bird.ctl.core import reply, show_daemon
 from podwire.agents.bird.ctl.core.command import (
     PRIVILEGED,

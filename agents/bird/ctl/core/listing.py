@@ -9,8 +9,8 @@ from podwire.agents.bird.core.filters.evaluation import FilterContext, evaluate
 from podwire.agents.bird.core.filters.language import Source
 from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.routes.export import may_export
-from podwire.agents.bird.core.session.speaker_interface import ProtoState
 from podwire.agents.bird.core.snapshot import route_info
+from podwire.agents.bird.core.states import ProtoState
 from podwire.agents.bird.ctl.core import reply
 from podwire.agents.bird.ctl.core.expression import holds
 from podwire.agents.bird.ctl.core.reply import DONE, CommandError, Dialect, Line, final
@@ -21,8 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from podwire.agents.bird.core.filters.language import Filter
+    from podwire.agents.bird.core.path import Path
     from podwire.agents.bird.core.routes.adj_rib_out import BgpExporter
-    from podwire.agents.bird.core.routes.rib import Path, Table
+    from podwire.agents.bird.core.routes.rib import Table
     from podwire.agents.bird.core.snapshot import RouteInfo
     from podwire.agents.bird.core.speaker import Speaker
     from podwire.agents.bird.ctl.core.command import ShowRoute

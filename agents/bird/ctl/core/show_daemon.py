@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.bird.core.config import StaticRoute
-    from podwire.agents.bird.core.machine.kernel import Interface, InterfaceAddress
+    from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
     from podwire.agents.bird.core.snapshot import StatusInfo
     from podwire.agents.bird.ctl.core.times import Times
 

@@ -23,7 +23,7 @@ from podwire.agents.bird.core.messages.message import (
 )
 from podwire.agents.bird.core.messages.update import end_of_rib
 from podwire.agents.bird.core.net import Afi, Net, format_address
-from podwire.agents.bird.core.session.speaker_interface import ProtoState
+from podwire.agents.bird.core.states import ProtoState
 from podwire.agents.bird.ctl.core.reply import Dialect
 from podwire.agents.bird.ctl.core.show_protocols import table_name
 from podwire.emulator.net.addr import format_ip
@@ -31,7 +31,7 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.agents.bird.core.routes.rib import Path
+    from podwire.agents.bird.core.path import Path
 
 _DESTS: Final = {
     Dest.BLACKHOLE: "blackhole",

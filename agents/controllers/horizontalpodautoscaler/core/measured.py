@@ -6,8 +6,8 @@ import math
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import condition_of, phase_of
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.quantity import parse
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 from podwire.emulator.kube.client.meta import is_deleting, name_of, parse_time
 
 if TYPE_CHECKING:

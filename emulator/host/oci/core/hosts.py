@@ -8,10 +8,10 @@ import tomllib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.host.oci.core.documents import ImageError
+from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY
 from podwire.emulator.host.oci.core.registries import url_origin
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
-from podwire.emulator.userland.workloads.image import DEFAULT_REGISTRY
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -7,7 +7,7 @@ import fnmatch
 import json
 from typing import Any, Final, NamedTuple
 
-from podwire.emulator.userland.workloads.image import DEFAULT_REGISTRY, LEGACY_REGISTRY
+from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY, LEGACY_REGISTRY
 
 # The key under which Docker stores its login to Docker Hub.
 DOCKER_LOGIN: Final = f"https://{LEGACY_REGISTRY}/v1/"

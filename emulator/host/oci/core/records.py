@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.host.oci.core.documents import Blob, Config, ImageError, digest_of
-from podwire.emulator.userland.workloads.image import DEFAULT_REGISTRY, Reference, full_repository
+from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY, Reference, full_repository
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import dns.rcode
 
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError
 from podwire.emulator.userland.dns.core.message import Reply

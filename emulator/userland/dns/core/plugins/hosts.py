@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import dns.rcode
 
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.userland.dns.core.cluster import is_address
 from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence

@@ -8,8 +8,8 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.userland.images.agnhost.core.command_line import go_int
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port

@@ -6,8 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
-from podwire.emulator.kube.apimachinery.times import parse_duration_s, rfc3339
+from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.resource import REPLICASETS
 from podwire.emulator.userland.shell.commands.kubectl.core import rollouts
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option

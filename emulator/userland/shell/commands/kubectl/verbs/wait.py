@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.apimachinery import jsonpath
-from podwire.emulator.kube.apimachinery.times import parse_duration_s
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
