@@ -92,6 +92,7 @@ types: setup
 
 contracts: setup
 	$(BIN)/lint-imports
+	$(BIN)/lint-imports --config tests/import-cycles.toml
 
 # While working: what runs inside one process, with fewer examples of each property.
 unit: HYPOTHESIS_PROFILE = quick
