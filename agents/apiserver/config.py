@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATION_S
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.emulator.base.eras import ApiServerBehavior
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 # The real server's default of --max-request-body-bytes (3 MiB).
@@ -108,8 +110,7 @@ class ApiServerConfig:
     bindings allow him.  ``definitions`` are CustomResourceDefinitions that exist from the start.
     For API groups whose objects belong to another program, ``storage_roots`` has their place in
     etcd and ``admissions`` their validation, both by group.  ``kinds`` are modules with kinds
-    beside the built-in ones (emulator/kube/apimachinery/kinds/table.py).  ``era`` is the time whose
-    versions of kinds it serves.
+    beside the built-in ones (emulator/kube/apimachinery/kinds/table.py).
     """
 
     listen_host: str
@@ -130,7 +131,7 @@ class ApiServerConfig:
     etcd_is_ours: bool = False
     tokens: Mapping[str, UserInfo] = field(default_factory=dict, repr=False)
     node_port_range: tuple[int, int] = (30000, 32767)
-    era: str = "modern"
+    behavior: ApiServerBehavior = MODERN.api_server
     # How long pods stay on a node that is not ready (--default-not-ready-toleration-seconds).
     evict_after_s: int = EVICTION_TOLERATION_S
     definitions: tuple[Mapping[str, Any], ...] = ()

@@ -29,6 +29,7 @@ from podwire.agents.apiserver.registry.services import ServiceAddresses
 from podwire.agents.apiserver.server import ApiServer
 from podwire.agents.apiserver.storage.cache import Cache
 from podwire.agents.apiserver.storage.worker_pool import WorkerPool
+from podwire.emulator.base.eras import Build
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.host.sockets.guard import FOR_ALL
@@ -58,27 +59,9 @@ if TYPE_CHECKING:
 
 # Idle client connections are closed after this long; kubectl and agents reconnect by themselves.
 KEEP_ALIVE_S = 300.0
-# Era → version, commit, date and compiler of the API server.
-_RELEASES: Final = {
-    "modern": (
-        VERSION,
-        "df11db1c0f08fab3c0baee1e5ce6efbf816af7f1",
-        "2025-12-11T01:26:27Z",
-        "go1.25.5",
-    ),
-    "2018": (
-        "v1.11.1",
-        "b1b29978270dc22fecc592ac55d903350454310a",
-        "2018-07-17T18:43:26Z",
-        "go1.10.3",
-    ),
-    "2017": (
-        "v1.5.4+coreos.0",
-        "97c11b097b1a2b194f1eddca8ce5468fcc83331c",
-        "2017-03-08T23:54:21Z",
-        "go1.7.4",
-    ),
-}
+_BUILD: Final = Build(
+    VERSION, "df11db1c0f08fab3c0baee1e5ce6efbf816af7f1", "2025-12-11T01:26:27Z", "go1.25.5"
+)
 
 
 async def run_apiserver(
@@ -149,10 +132,10 @@ async def serve_at(
 ) -> None:
     """Serve objects of any store at any site until cancelled."""
     kinds = load_kinds(config.kinds)
-    if config.era != "modern":
+    if config.behavior.beta_versions:
         from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
 
-        kinds = kinds_of(config.era, kinds)
+        kinds = kinds_of(config.behavior.beta_versions, kinds)
     if config.evict_after_s != EVICTION_TOLERATION_S:
         kinds = tuple(
             evicted_after(kind, config.evict_after_s) if kind.kind == "Pod" else kind
@@ -209,10 +192,10 @@ async def serve_at(
         nodes,
         authenticator,
         tokens,
-        version_info(config.era),
+        version_info(config.behavior.build),
         env.rng,
         env.log,
-        has_old_proxy=config.era != "modern",
+        has_old_proxy=config.behavior.has_proxy_prefix,
         gate=gate,
     )
     trust = _trust(config)
@@ -313,9 +296,9 @@ def tls_context(config: ApiServerConfig) -> ssl.SSLContext:
     return context
 
 
-def version_info(era: str) -> Obj:
-    """``/version``."""
-    version, commit, date, compiler = _RELEASES[era]
+def version_info(old: Build | None) -> Obj:
+    """Return the ``/version`` document of an old build, or of the current one."""
+    version, commit, date, compiler = old or _BUILD
     major, minor, *_ = version.removeprefix("v").split(".")
     compatibility = {
         "emulationMajor": major,
@@ -326,7 +309,7 @@ def version_info(era: str) -> Obj:
     return {
         "major": major,
         "minor": minor,
-        **(compatibility if era == "modern" else {}),
+        **(compatibility if old is None else {}),
         "gitVersion": version,
         "gitCommit": commit,
         "gitTreeState": "clean",

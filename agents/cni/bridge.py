@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Container, Mapping
 
+    from podwire.emulator.base.eras import CniBehavior
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -79,9 +80,9 @@ def _routes_in_pod(routes: tuple[RouteConf, ...], ifname: str) -> tuple[Route, .
 class BridgePlugin:
     """ADD and DEL of type ``bridge`` on one kernel."""
 
-    def __init__(self, kernel: Kernel, *, era: str, rng: random.Random) -> None:
+    def __init__(self, kernel: Kernel, *, behavior: CniBehavior, rng: random.Random) -> None:
         self._kernel = kernel
-        self._era = era
+        self._behavior = behavior
         self._rng = rng
 
     def add(
@@ -128,7 +129,11 @@ class BridgePlugin:
         if present is None:
             # Without a fixed MAC address, a bridge has the lowest of its ports' and changes with
             # them.
-            mac = hardware_addr(address.gateway) if self._old else random_mac(self._rng)
+            mac = (
+                hardware_addr(address.gateway)
+                if self._behavior.derives_macs
+                else random_mac(self._rng)
+            )
             root.link_add(conf.bridge, "bridge", mac=mac, mtu=conf.mtu)
         if present is None or not present.up:
             root.link_set(conf.bridge, up=True)
@@ -160,15 +165,15 @@ class BridgePlugin:
         if ifname in pod.devices:
             raise CniError(self._taken_text(ifname))
         host_veth = self._draw_name(root.devices)
-        mac = hardware_addr(address.ip) if self._old else random_mac(self._rng)
-        if self._old:
+        mac = hardware_addr(address.ip) if self._behavior.derives_macs else random_mac(self._rng)
+        if self._behavior.has_legacy_veth:
             # 0.5 created the pair in the container's namespace and moved the host's end.
             pod.link_add(ifname, "veth", mac=mac, mtu=conf.mtu, peer=host_veth, txqlen=0)
             pod.link_set(host_veth, netns=root)
         else:
             pod.link_add(ifname, "veth", mac=mac, mtu=conf.mtu, peer=host_veth, peer_ns=root)
         root.link_set(host_veth, mtu=conf.mtu, master=conf.bridge, hairpin=conf.hairpin, up=True)
-        if not self._old:
+        if not self._behavior.derives_macs:
             # Its MAC address is new, but others may remember that of a pod that had the address.
             pod.sysctl[f"net.ipv4.conf.{ifname}.arp_notify"] = 1
         pod.addr_add(ifname, address.ip, address.length, broadcast=self._broadcast(address))
@@ -185,13 +190,13 @@ class BridgePlugin:
         raise CniError("failed to find a unique veth name")
 
     def _taken_text(self, ifname: str) -> str:
-        if self._old:
+        if self._behavior.has_legacy_errors:
             return f"container veth name provided ({ifname}) already exists"
         return f'container veth name ("{ifname}") already exists'
 
     def _broadcast(self, address: AddressConf) -> int | None:
-        return None if self._old else Prefix.of(address.ip, address.length).broadcast
-
-    @property
-    def _old(self) -> bool:
-        return self._era == "2017"
+        return (
+            None
+            if self._behavior.has_legacy_veth
+            else Prefix.of(address.ip, address.length).broadcast
+        )

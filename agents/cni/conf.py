@@ -47,9 +47,9 @@ _CONF_MODERN = """{
 """
 
 
-def default_conf(era: str) -> tuple[str, str]:
-    """Return (path under the node's root, text) of the era's configuration."""
-    if era == "2017":
+def default_conf(*, legacy: bool) -> tuple[str, str]:
+    """Return (path under the node's root, text) of the current or the ``legacy`` configuration."""
+    if legacy:
         return "etc/kubernetes/cni/net.d/10-flannel.conf", _CONF_2017
     return "etc/cni/net.d/10-flannel.conflist", _CONF_MODERN
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from podwire.agents.cni.subnetenv import SubnetEnv
 
 
-def render_delegate(conf: Mapping[str, Any], env: SubnetEnv, era: str) -> dict[str, Any]:
+def render_delegate(conf: Mapping[str, Any], env: SubnetEnv, *, legacy: bool) -> dict[str, Any]:
     """Return the delegate's network configuration, with sorted keys like Go's encoder.
 
     ``conf`` is flannel's own configuration (``type`` "flannel").  Raises CniError for a delegate
@@ -37,13 +37,13 @@ def render_delegate(conf: Mapping[str, Any], env: SubnetEnv, era: str) -> dict[s
         rendered.setdefault("isGateway", True)
     if conf.get("cniVersion"):
         rendered["cniVersion"] = conf["cniVersion"]
-    rendered["ipam"] = _ipam(conf, env, era)
+    rendered["ipam"] = _ipam(conf, env, legacy=legacy)
     return dict(sorted(rendered.items()))
 
 
-def _ipam(conf: Mapping[str, Any], env: SubnetEnv, era: str) -> dict[str, Any]:
+def _ipam(conf: Mapping[str, Any], env: SubnetEnv, *, legacy: bool) -> dict[str, Any]:
     route = {"dst": str(env.network)}
-    if era == "2017":
+    if legacy:
         return {"routes": [route], "subnet": str(env.subnet), "type": "host-local"}
     own = conf.get("ipam") or {}
     return {

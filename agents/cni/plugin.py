@@ -24,6 +24,7 @@ from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
 from podwire.agents.cni.result import AddressConf, CniResult
 from podwire.agents.cni.subnetenv import SUBNET_FILE, SubnetEnv, missing_file, parse_subnet_env
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.files.read_file import read_file
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.net.addr import format_ip
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Collection
 
+    from podwire.emulator.base.eras import CniBehavior
     from podwire.emulator.net.stack.kernel import Kernel
 
 NOT_INITIALIZED = "cni plugin not initialized"
@@ -55,7 +57,7 @@ class _Delegated(NamedTuple):
 class NodeCni:
     """CNI on one node.
 
-    ``root_dir`` is the node's root directory on the host's disk; ``era`` is "2017" or "modern".
+    ``root_dir`` is the node's root directory on the host's disk.
     ``conf`` is the path below the root and the text of the network configuration, by default
     flannel's.
     """
@@ -65,7 +67,7 @@ class NodeCni:
         kernel: Kernel,
         root_dir: Path,
         *,
-        era: str,
+        behavior: CniBehavior = MODERN.cni,
         rng: random.Random,
         conf: tuple[str, str] | None = None,
     ) -> None:
@@ -73,10 +75,10 @@ class NodeCni:
         self._root = root_dir
         # Paths of files that each pod needs are texts: pathlib would take longer than the files.
         self._root_text = str(root_dir)
-        self._era = era
-        self._bridge = BridgePlugin(kernel, era=era, rng=rng)
+        self._behavior = behavior
+        self._bridge = BridgePlugin(kernel, behavior=behavior, rng=rng)
         self._delegated: _Delegated | None = None
-        path, text = conf or default_conf(era)
+        path, text = conf or default_conf(legacy=behavior.has_legacy_config)
         file = self._path(path)
         self._conf_dir = str(file.parent)
         # Keep a default configuration that was edited.
@@ -187,7 +189,7 @@ class NodeCni:
         try:
             text = read_file(f"{self._root_text}/{path.lstrip('/')}")
         except FileNotFoundError:
-            raise missing_file(path, self._era) from None
+            raise missing_file(path, legacy=self._behavior.has_legacy_errors) from None
         return parse_subnet_env(text, path=path)
 
     def _delegate(self, conf: NetworkConf) -> _Delegated:
@@ -197,7 +199,8 @@ class NodeCni:
         known = self._delegated
         if known is not None and (known.conf, known.env) == (conf, env):
             return known
-        document = plugin if env is None else render_delegate(plugin, env, self._era)
+        legacy = self._behavior.has_legacy_config
+        document = plugin if env is None else render_delegate(plugin, env, legacy=legacy)
         text = _encode(document).encode()
         bridge, ipam = BridgeConf.parse(document), self._ipam(document)
         self._delegated = _Delegated(conf, env, document, text, bridge, ipam)

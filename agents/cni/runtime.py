@@ -50,5 +50,5 @@ def bridged_pods(
 
     ``name`` is the network's name in the configuration, which is written to ``/etc/cni/net.d``.
     """
-    cni = NodeCni(kernel, root_dir, era="modern", rng=rng, conf=bridge_conf(name, subnet))
+    cni = NodeCni(kernel, root_dir, rng=rng, conf=bridge_conf(name, subnet))
     return SandboxNetwork(cni, "bridge")

@@ -22,9 +22,9 @@ class SubnetEnv(NamedTuple):
     ip_masq: bool
 
 
-def missing_file(path: str, era: str) -> CniError:
-    """The error for a missing file, as the plugin's versions of 2017 and today word it."""
-    if era == "2017":
+def missing_file(path: str, *, legacy: bool) -> CniError:
+    """Return the error for a missing file, in the plugin's current or ``legacy`` wording."""
+    if legacy:
         return CniError(f"open {path}: no such file or directory")
     return CniError(
         f"failed to load flannel 'subnet.env' file: open {path}: no such file or directory. "

@@ -6,11 +6,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.table import CONTROLLERS
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.kube.client.config import KubeConfig
 
 
@@ -52,8 +54,7 @@ class ControllersConfig:
     """Whether the cluster gets IngressClasses, and a controller for its first Ingress."""
     storage_class: str = "local-path"
     """The name of the default StorageClass, which is created if the cluster has no class."""
-    era: str = "modern"
-    """The time whose controllers' names and Secrets there are: "modern", "2018" or "2017"."""
+    behavior: ControllerBehavior = MODERN.controllers
     connect: Callable[..., RestClient] = RestClient
     """Makes the client of the API server, with the arguments of ``RestClient``."""
     controllers: tuple[str, ...] = CONTROLLERS

@@ -24,7 +24,7 @@ from podwire.agents.flannel.core.backend import (
     desired_link,
     link_actions,
 )
-from podwire.agents.flannel.core.config import NetworkConfig, Profile, parse_network_config
+from podwire.agents.flannel.core.config import NetworkConfig, parse_network_config
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
 from podwire.agents.flannel.core.leaser import RACE_RETRIES, Create, SubnetLeaser
 from podwire.agents.flannel.core.rules import RuleSet, forward_rules, masquerade_rules
@@ -33,6 +33,7 @@ from podwire.agents.flannel.core.view import Change, ChangeKind, LeaseView
 from podwire.agents.flannel.netlink import FlannelKernel, NodeNamespace
 from podwire.agents.flannel.programming import LeaseProgrammer
 from podwire.agents.flannel.registry import LeaseRegistry
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.go_duration import format_duration
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
+    from podwire.emulator.base.eras import FlannelBehavior
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.etcd.client import Event
@@ -85,8 +87,7 @@ class LeaseRevokedError(PodwireError):
 class FlannelConfig:
     """The settings of one flanneld.
 
-    With ``profile`` 2017, it writes the same values as flannel 0.7, and acquires a new lease if its
-    own is revoked.  With modern it ends then, and its supervisor must restart it.
+    ``behavior`` selects between flannel 0.7 and the current release.
     """
 
     etcd_endpoints: tuple[str, ...]
@@ -101,7 +102,7 @@ class FlannelConfig:
     ip_masq: bool = True
     forward_rules: bool = True
     rules_resync_s: float = 5.0
-    profile: Profile = "modern"
+    behavior: FlannelBehavior = MODERN.flannel
     # (0, 0): the kernel's default.  A node sets the range of its real sockets.
     vxlan_source_ports: tuple[int, int] = (0, 0)
     etcd_access: EtcdAccess = NO_ACCESS
@@ -119,7 +120,7 @@ class FlannelConfig:
 async def run_flannel(config: FlannelConfig, env: RoleEnv, kernel: NodeKernel) -> None:
     """Run until cancelled.
 
-    Raises LeaseRevokedError if the lease is revoked (modern profile), ConfigError and UsageError
+    Raises LeaseRevokedError if the lease is revoked (not in 0.7), ConfigError and UsageError
     for invalid settings, ExhaustedError if no subnet is free.
     """
     async with EtcdClient(
@@ -134,7 +135,7 @@ async def run_flannel(config: FlannelConfig, env: RoleEnv, kernel: NodeKernel) -
             try:
                 await agent.run()
             except LeaseRevokedError as error:
-                if config.profile == "modern":
+                if config.behavior.exits_when_revoked:
                     env.log.error("Lease has been revoked. Shutting down daemon.")
                     raise
                 env.log.error("Lease has been revoked (%s)", error)
@@ -152,7 +153,7 @@ class _Flanneld:
         self._registry = LeaseRegistry(
             client,
             config.prefix,
-            profile=config.profile,
+            behavior=config.behavior,
             ttl_s=config.ttl_s,
             clock=env.clock,
             log=env.log,
@@ -200,7 +201,7 @@ class _Flanneld:
         while True:
             try:
                 data = await self._registry.network_config()
-                return parse_network_config(data, self._config.profile)
+                return parse_network_config(data, self._config.behavior)
             except (UsageError, EtcdError, OSError) as error:
                 # Once, not with every try: whoever writes it may come later.
                 if str(error) != told:
@@ -220,7 +221,7 @@ class _Flanneld:
         if backend.type != "vxlan":
             return LeaseAttrs(public_ip, backend.type)
         mac = self._kernel.mac(backend.device)
-        data = format_vxlan_data(backend.vni, mac, self._config.profile)
+        data = format_vxlan_data(backend.vni, mac, self._config.behavior)
         return LeaseAttrs(public_ip, "vxlan", data)
 
     async def _acquire(self) -> Lease:
@@ -299,7 +300,7 @@ class _Flanneld:
     def _rule_sets(self) -> list[RuleSet]:
         network, wanted = self._network.network, []
         if self._config.ip_masq:
-            wanted.append(masquerade_rules(network, self._lease.subnet, self._config.profile))
+            wanted.append(masquerade_rules(network, self._lease.subnet, self._config.behavior))
         if self._config.forward_rules:
             wanted.append(forward_rules(network))
         return wanted

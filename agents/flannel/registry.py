@@ -23,8 +23,8 @@ from podwire.etcd.client import Put, mod_revision, version
 if TYPE_CHECKING:
     import logging
 
-    from podwire.agents.flannel.core.config import Profile
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.base.eras import FlannelBehavior
     from podwire.emulator.net.addr import Prefix
     from podwire.etcd.client import EtcdClient, KeyValue
     from podwire.etcd.client.model import Compare
@@ -42,14 +42,14 @@ class LeaseRegistry:
         client: EtcdClient,
         prefix: str,
         *,
-        profile: Profile,
+        behavior: FlannelBehavior,
         ttl_s: int,
         clock: Clock,
         log: logging.Logger,
     ) -> None:
         self._client = client
         self._prefix = prefix.rstrip("/")
-        self._profile = profile
+        self._behavior = behavior
         self._ttl_s = ttl_s
         self._clock = clock
         self._log = log
@@ -127,7 +127,7 @@ class LeaseRegistry:
     async def _put(
         self, subnet: Prefix, attrs: LeaseAttrs, condition: Compare, *, forever: bool = False
     ) -> Lease | None:
-        value = format_value(attrs, self._profile)
+        value = format_value(attrs, self._behavior)
         number, expires_at = 0, None
         if not forever:
             now = self._clock.monotonic()

@@ -5,12 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.files.read_file import read_file
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
     from pathlib import Path
 
+    from podwire.emulator.base.eras import KubeletBehavior, Tools
     from podwire.emulator.host.linux.twins import Twins
     from podwire.emulator.kube.client.config import KubeConfig
 
@@ -18,11 +20,6 @@ KUBELET_PORT: Final = 10250
 # Reason and message of a node's condition NetworkUnavailable once Kubernetes' own route controller
 # has made its routes.
 ROUTE_CREATED: Final = ("RouteCreated", "RouteController created a route")
-# The versions that nodes of each era report; container IDs start with the runtime's name.
-_KUBELET_VERSIONS: Final = {"2017": "v1.5.4+coreos.0", "2018": "v1.11.1"}
-_RUNTIMES: Final = {"2017": "docker://1.12.6", "2018": "docker://17.3.2"}
-_MODERN_VERSION: Final = "v1.34.3"
-_MODERN_RUNTIME: Final = "containerd://2.0.0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +43,9 @@ class KubeletConfig:
     tls_cert: str = ""
     tls_key: str = ""
     token: str = field(default="", repr=False)
-    era: str = "modern"
+    behavior: KubeletBehavior = MODERN.kubelet
+    # The command-line tools in containers.
+    tools: Tools = MODERN.tools
     # If it is not the Node's name.
     host_name: str = ""
     cluster_dns: str = ""
@@ -96,16 +95,6 @@ class KubeletConfig:
             return ""
 
     @property
-    def kubelet_version(self) -> str:
-        """``status.nodeInfo.kubeletVersion``."""
-        return _KUBELET_VERSIONS.get(self.era, _MODERN_VERSION)
-
-    @property
-    def runtime_version(self) -> str:
-        """``status.nodeInfo.containerRuntimeVersion``."""
-        return _RUNTIMES.get(self.era, _MODERN_RUNTIME)
-
-    @property
     def runtime(self) -> str:
         """``containerd`` or ``docker``: the scheme of container IDs."""
-        return self.runtime_version.partition(":")[0]
+        return self.behavior.runtime.partition(":")[0]

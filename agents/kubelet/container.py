@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.logs import ContainerLog
+    from podwire.emulator.base.eras import Tools
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
@@ -134,7 +135,7 @@ class Container:
     log: ContainerLog
     kernel: Kernel
     role: RoleEnv
-    era: str
+    tools: Tools
     # In the node's table of processes.
     pid: int = 0
     watches: ClusterWatches | None = None
@@ -337,7 +338,7 @@ class Container:
             rng=self.role.rng,
             stdin=stdin,
             style=self.image.style,
-            era=self.era,
+            tools=self.tools,
             interrupt=interrupt,
             tty=tty,
             processes=self.processes,

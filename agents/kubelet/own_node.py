@@ -126,7 +126,11 @@ class OwnNode:
                 raise
         name = self._config.node_name
         metadata = {
-            "labels": node_labels(self._config.node_name, self._config.labels, self._config.era),
+            "labels": node_labels(
+                self._config.node_name,
+                self._config.labels,
+                stable=self._config.behavior.has_stable_labels,
+            ),
             "annotations": {UNDERLAY_ANNOTATION: self._config.underlay_host},
         }
         self._node = await self._client.patch(NODES, "", name, {"metadata": metadata}, "merge")

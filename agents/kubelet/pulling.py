@@ -31,7 +31,7 @@ async def pull_image(
 
     ``say`` writes an event, ``while_wanted`` ends a pull when its pod is deleted.
     """
-    era, now = node.config.era, node.role.clock.time
+    events, now = node.config.behavior.events, node.role.clock.time
     name = full_name(spec.image)
     present = node.images.get(name)
     if present is None and name in map(full_name, node.config.images):
@@ -53,7 +53,7 @@ async def pull_image(
     began = now()
     try:
         Reference.parse(spec.image)
-        say("Normal", "Pulling", texts.pulling(spec.image, era), spec)
+        say("Normal", "Pulling", events.pulling.format(image=spec.image), spec)
         if node.registry.pulls:
             logins, missing = await node.content.logins(pod)
             if missing:
@@ -77,7 +77,7 @@ async def pull_image(
         return None
     node.images[name] = pulled
     took, size = now() - began, pulled.image.size_bytes
-    say("Normal", "Pulled", texts.pulled(spec.image, took, size, era), spec)
+    say("Normal", "Pulled", texts.pulled(events.pulled, spec.image, took, size), spec)
     return pulled
 
 

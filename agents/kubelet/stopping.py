@@ -82,7 +82,7 @@ class Stopper:
             assert container.spec.pre_stop is not None
             node = self._node
             failure = await run_hook(
-                container.spec.pre_stop, pod, container, node.network, node.config.kubelet_version
+                container.spec.pre_stop, pod, container, node.network, node.config.behavior.version
             )
             if failure:
                 node.role.log.info("%s", failure)

@@ -248,12 +248,15 @@ class PodWorker:
             log=log,
             kernel=node.kernel,
             role=node.role,
-            era=node.config.era,
+            tools=node.config.tools,
             watches=node.watches,
         )
-        era = node.config.era
+        events = node.config.behavior.events
         self._event(
-            "Normal", "Created", texts.created(spec.name, container.container_id, era), spec
+            "Normal",
+            "Created",
+            texts.of_container(events.created, spec.name, container.container_id),
+            spec,
         )
         state.run(container.container_id, image_id(node, pulled), self._now())
         if (target := self.containers.get(spec.target)) is not None:
@@ -265,7 +268,10 @@ class PodWorker:
             state.end(EXIT_START_ERROR, "StartError", str(error), self._now())
             return False
         self._event(
-            "Normal", "Started", texts.started(spec.name, container.container_id, era), spec
+            "Normal",
+            "Started",
+            texts.of_container(events.started, spec.name, container.container_id),
+            spec,
         )
         if container.notice:
             self._event("Normal", "Limited", container.notice, spec)
@@ -293,7 +299,7 @@ class PodWorker:
         spec, node = container.spec, self._node
         state = self.record.container(spec.name)
         state.is_in_hook = True
-        run = run_hook(hook, self.pod, container, node.network, node.config.kubelet_version)
+        run = run_hook(hook, self.pod, container, node.network, node.config.behavior.version)
         hooked = container.beside(run, f"postStart.{self.pod.key}.{spec.name}")
         failure = await self._while_wanted(hooked)
         state.is_in_hook = False
@@ -369,7 +375,7 @@ class PodWorker:
             container,
             self.record.container(spec.name),
             node.network,
-            node.config.kubelet_version,
+            node.config.behavior.version,
             changed=self._probed,
             say=lambda kind, reason, message: self._event(kind, reason, message, spec),
             stop=lambda grace_s: self._stop_one(spec.name, grace_s),
@@ -429,9 +435,9 @@ class PodWorker:
             task.cancel()
 
     async def _stop_all(self) -> None:
-        pod, era = self.pod, self._node.config.era
+        pod, events = self.pod, self._node.config.behavior.events
         for name, container in self.containers.items():
-            text = texts.stopping(name, container.container_id, pod.name, era)
+            text = texts.of_container(events.stopping, name, container.container_id)
             self._event("Normal", "Killing", text, container.spec)
         await self._stopper.end(pod, tuple(self.containers), self._grace_s, turns(pod))
         while self._tasks:

@@ -170,7 +170,7 @@ class _KubeProxy:
             self._health = HealthServers(config.network, env.clock, env.log, config.node.mode)
 
     def _slim_service(self, service: Object) -> Object:
-        ports = read_service(service, self._config.node.profile)
+        ports = read_service(service, self._config.node.behavior)
         return {"metadata": _identity(service), "ports": ports}
 
     def _slim_slice(self, piece: Object) -> Object:
@@ -264,7 +264,7 @@ class _KubeProxy:
             if first:
                 first = False
                 node = self._config.node
-                self._env.ready(f"kube-proxy is programming {node.profile} {node.mode} rules")
+                self._env.ready(f"kube-proxy is programming {node.mode} rules")
             took_s = self._env.clock.monotonic() - began
             rest = pause.after(took_s, at_once=at_once)
             complete, at_once = await self._next_change(rest)

@@ -50,7 +50,7 @@ def first_rules(node: NodeConfig) -> Sequence[str]:
         key = Key("default", "first", f"{protocol}-{port}")
         service = ServicePort(key, protocol, "127.0.0.2", port)
         wanted = Wanted(service, Backends.of([Endpoint("127.0.0.3", port)]))
-        writer.put((key.text(node.profile), protocol), wanted)
+        writer.put((key.text(node.behavior), protocol), wanted)
     _, endpoints, _, texts = writer.take(writer.jumps)
     return [*texts, *("\n".join(chain.write()) for chain in endpoints.values())]
 
@@ -97,7 +97,7 @@ class IptablesProxier(Proxier):
         node = self._node
         if writer is None or self._lost_chains(writer, complete=complete):
             writer = Writer(node)
-            if node.profile == "modern":
+            if not node.behavior.has_legacy_rules:
                 yield from self._netfilter.restore_in_steps(CANARIES)
             nat = self._netfilter.tables.get("nat")
             old = [*filter(is_service_chain, nat.chains if nat is not None else ())]

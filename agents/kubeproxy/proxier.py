@@ -78,7 +78,7 @@ class Proxier:
 
     def put_service(self, name: str, ports: Sequence[Wanted]) -> None:
         """Note what a service's ports are now, for the next ``steps``."""
-        known = {(port.service.key.text(self._node.profile), port.service.protocol): port
+        known = {(port.service.key.text(self._node.behavior), port.service.protocol): port
                  for port in ports}  # fmt: skip
         for port in self._ports_of.pop(name, ()):
             if port not in known:

@@ -43,16 +43,16 @@ class Login(NamedTuple):
     prompts: tuple[str, str] = ("", "")
 
 
-# Era → the user of CoreOS' and of CentOS' images.
+# By ``Era.login``.
 LOGINS: Final = {
-    "2017": Login("core", "/home/core", (r"\u@\h \w \$ ", r"\h \w \$ ")),
-    "2018": Login("centos", "/home/centos", (r"[\u@\h \W]\$ ",) * 2),
+    "core": Login("core", "/home/core", (r"\u@\h \w \$ ", r"\h \w \$ ")),
+    "centos": Login("centos", "/home/centos", (r"[\u@\h \W]\$ ",) * 2),
 }
 
 
 def login_of(config: NodeConfig) -> Login:
     """Who logs in to a machine."""
-    return Login() if config.is_laptop else LOGINS.get(config.era, Login())
+    return Login() if config.is_laptop else LOGINS.get(config.era.login, Login())
 
 
 def boot(config: NodeConfig, env: RoleEnv, mtu: int = MTU) -> Kernel:
@@ -124,7 +124,7 @@ def _write_kubeconfig(config: NodeConfig) -> None:
     if config.admin_kubeconfig is None or relay is None:
         return
     server = f"https://{format_ip(relay.ip)}:{relay.port}"
-    is_vagrant = config.is_laptop and config.era == "2017"
+    is_vagrant = config.is_laptop and config.era.has_vagrant_laptop
     for name in (KUBECONFIG, *([VAGRANT_KUBECONFIG] if is_vagrant else [])):
         path = home / name
         if not path.exists():

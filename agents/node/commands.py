@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.eras import find_era
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.sockets.control import MAX_FEED_ITEMS
 from podwire.emulator.userland.shell.context import Pipe
@@ -14,13 +15,13 @@ from podwire.emulator.userland.shell.run import run_command
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
 
+    from podwire.emulator.base.eras import Tools
     from podwire.emulator.host.control.node_messages import ExecOutput
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.userland.shell.context import ShellContext
 
 # Chunks of output queued for a slow caller; then the command blocks, as on a full pipe.
 MAX_PENDING_CHUNKS: Final = 256
-STYLES: Final = ("modern", "2018", "2017")
 
 
 class _Output:
@@ -62,26 +63,25 @@ class _Editing:
 class NodeCommands:
     """Runs commands in the node's root namespace."""
 
-    def __init__(self, make_context: Callable[..., ShellContext], era: str) -> None:
-        """``make_context(stdout=, stderr=, stdin=, era=)`` returns the node's shell context.
+    def __init__(self, make_context: Callable[..., ShellContext], tools: Tools) -> None:
+        """``make_context(stdout=, stderr=, stdin=, tools=)`` returns the node's shell context.
 
-        ``era`` is the style of output when none is asked for.
+        ``tools`` apply unless a call selects a style.
         """
-        self._era = era
+        self._tools = tools
         self._make_context = make_context
 
     async def exec(self, call: Call) -> AsyncGenerator[ExecOutput, None]:
         """Serve ``NodeClient.exec``."""
         argv = call.param("argv", list)
-        style = call.param("style", str, "") or self._era
+        style = call.param("style", str, "")
         if not argv or not all(isinstance(word, str) for word in argv):
             raise UsageError("exec: parameter 'argv' must be a non-empty list of strings")
-        if style not in STYLES:
-            raise UsageError(f"exec: unknown style {style!r} (available: {', '.join(STYLES)})")
+        tools = find_era(style, "style").tools if style else self._tools
         queue: asyncio.Queue[ExecOutput] = asyncio.Queue(MAX_PENDING_CHUNKS)
         out, err = _Output(queue, 1), _Output(queue, 2)
         stdin = Pipe()
-        context = self._make_context(stdout=out, stderr=err, stdin=stdin.reader, era=style)
+        context = self._make_context(stdout=out, stderr=err, stdin=stdin.reader, tools=tools)
         if call.param("prompts", bool, default=False):
             context.send_prompt = lambda text: queue.put({"prompt": text})
         editing = _Editing(queue)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
+from podwire.emulator.base.eras import MODERN
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.core.published import PublishedPort
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network
+    from podwire.emulator.base.eras import Era
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.topology import Machine, Topology
@@ -77,8 +79,7 @@ class NodeConfig:
     # ``controlTraffic: emulated``: clients of the API server and etcd, and BGP sessions with other
     # nodes, use the node's emulated network; else the host's, except while their link is cut.
     emulates_control: bool = True
-    # Whose behaviour its programs have: "modern", "2018" or "2017".
-    era: str = "modern"
+    era: Era = MODERN
     # What kube-proxy programs.
     proxy_mode: Mode = "iptables"
     # Names outside the cluster are resolved by the host, or by a server that the host can reach.
@@ -171,8 +172,3 @@ class NodeConfig:
         return tuple(
             relay for relay in self.relays if servers[relay.name].runs_on not in ("", self.name)
         )
-
-    @property
-    def profile(self) -> Literal["modern", "2017"]:
-        """Flannel, CNI, kubelet and kube-proxy of 2018 behave as today's."""
-        return "2017" if self.era == "2017" else "modern"

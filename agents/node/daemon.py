@@ -43,7 +43,7 @@ class Node:
         self.kernel = boot(config, env, platform.mtu)
         self.uplink = Uplink(config, env, platform, self.kernel)
         self.services = Services(config, env, platform, self.kernel, self.uplink)
-        commands = NodeCommands(self.shell, config.era)
+        commands = NodeCommands(self.shell, config.era.tools)
         self._ssh = SshServer(commands, config.kubelet_token, env.log)
         handlers = Handlers(config, env, self.kernel, self.uplink, self.services, self.crash)
         self._control = handlers.server(commands)
@@ -72,7 +72,7 @@ class Node:
         commands = dict(
             laptop_commands(config) if services.pods is None else services.pods.commands
         )
-        commands |= container_commands(services.kubelet, config.era)
+        commands |= container_commands(services.kubelet, config.era.kubelet)
         streams["processes"] = services.processes
         return root_shell(config, self.env, self.kernel, self.uplink.network, commands, **streams)
 

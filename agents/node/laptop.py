@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 def prepare_laptop(config: NodeConfig) -> None:
     """Write the files that its user needs, unless they are there."""
     write_ssh_key(config)
-    if config.era == "2017":
+    if config.era.has_vagrant_laptop:
         home = config.root / login_of(config).home.lstrip("/")
         for folder in (home, (home / VAGRANT_KUBECONFIG).parent):
             if not (folder / GUESTBOOK.name).exists():

@@ -149,7 +149,7 @@ class Services:
             config.kubernetes_name,
             format_ip(config.ip),
             cluster_cidr=config.pod_network.pod_cidr,
-            profile=config.profile,
+            behavior=config.era.kube_proxy,
             mode=config.proxy_mode,
         )
         proxy = KubeProxyConfig(

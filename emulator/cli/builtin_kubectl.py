@@ -20,6 +20,7 @@ from urllib.request import getproxies, proxy_bypass
 import aiohttp
 
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.cli.editor import edit_text
@@ -151,7 +152,7 @@ class _HostFiles:
 class _HostMachine:
     """The host as kubectl's ``Machine``."""
 
-    era = "modern"
+    tools = MODERN.tools
     send_prompt = None
     # Paths stay relative, as the user typed them.
     cwd = ""

@@ -11,6 +11,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.cli.editor import edit_text
 from podwire.emulator.cli.exec import run_on_node
 from podwire.emulator.cli.running_cluster import add_name_option, node_socket, run_async
@@ -35,7 +36,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
     parser.add_argument(
         "--style",
-        choices=("modern", "2018", "2017"),
+        choices=tuple(ERAS),
         default="",
         help="format output like the tools of this period (default: the cluster's era)",
     )

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import aiohttp
 import pytest
 
+from podwire.emulator.base.eras import ERAS
 from tests.support.api_servers import TOKEN, api_server
 
 if TYPE_CHECKING:
@@ -40,7 +41,7 @@ class Client:
 async def client(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Client]:
     era = getattr(request, "param", "2017")
     async with (
-        api_server(tmp_path, era=era) as world,
+        api_server(tmp_path, behavior=ERAS[era].api_server) as world,
         aiohttp.ClientSession(
             world.url,
             connector=aiohttp.TCPConnector(ssl=False),

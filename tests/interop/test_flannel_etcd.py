@@ -14,6 +14,7 @@ import pytest
 
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import Prefix, parse_ip
@@ -274,7 +275,7 @@ async def test_revoked_lease_ends_the_modern_agent(etcd: str, tmp_path: Path) ->
 async def test_revoked_lease_is_taken_anew_in_the_2017_profile(etcd: str, tmp_path: Path) -> None:
     async with EtcdClient([etcd]) as client:
         await write_config(client)
-        agent = Agent(etcd, tmp_path, 1, profile="2017")
+        agent = Agent(etcd, tmp_path, 1, behavior=ERAS["2017"].flannel)
         async with running(agent):
             before = (await client.get(SUBNETS, prefix=True)).kvs[0]
             assert b"PublicIPv6" not in before.value

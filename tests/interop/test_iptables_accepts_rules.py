@@ -14,6 +14,7 @@ from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, missing_jumps
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
@@ -78,7 +79,7 @@ def test_2017_rules_are_accepted() -> None:
     )  # fmt: skip
     two = [Endpoint("10.2.59.13", 80, is_local=True), Endpoint("10.2.59.14", 80)]
     endpoints = {key: Backends.of(two)}
-    node = NodeConfig("w1", "172.17.4.201", NETWORK, profile="2017")
+    node = NodeConfig("w1", "172.17.4.201", NETWORK, behavior=ERAS["2017"].kube_proxy)
     made = desired_ruleset([port], endpoints, node)
     text = made.restore_text(missing_jumps=made.jumps)
     in_namespace("iptables-restore --test --noflush --counters", text)
@@ -87,7 +88,7 @@ def test_2017_rules_are_accepted() -> None:
 @pytest.mark.parametrize("profile", ["modern", "2017"])
 def test_flannels_rules_are_found_again_in_what_iptables_saves(profile: str) -> None:
     for made in (
-        masquerade_rules(NETWORK, SUBNET, "modern" if profile == "modern" else "2017"),
+        masquerade_rules(NETWORK, SUBNET, ERAS[profile].flannel),
         forward_rules(NETWORK),
     ):
         saved = in_namespace(

@@ -27,6 +27,7 @@ from podwire.agents.flannel.core.lease import (
 )
 from podwire.agents.flannel.core.leaser import Create, Decision, SubnetLeaser
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import ExhaustedError, WireError
 from podwire.emulator.net.addr import IP_MAX, Prefix, parse_ip
 
@@ -54,7 +55,7 @@ def test_every_key_is_read_back(subnet: Prefix) -> None:
 @given(attributes)
 def test_every_value_is_read_back(attrs: LeaseAttrs) -> None:
     assert parse_value(format_value(attrs)) == attrs
-    assert parse_value(format_value(attrs, "2017")) == attrs
+    assert parse_value(format_value(attrs, ERAS["2017"].flannel)) == attrs
     parse_vxlan_data(attrs.backend_data)
 
 

@@ -9,9 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from podwire.agents.kubeproxy.core.desired import desired_ruleset
-from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, Profile, ServicePort
+from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.iptables import IptablesProxier
+from podwire.emulator.base.eras import ERAS, ProxyBehavior
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.netfilter import Netfilter
@@ -42,14 +43,16 @@ carried_sets = st.lists(
 )  # fmt: skip
 service_sets = st.lists(ports, max_size=6, unique_by=lambda port: (port.key, port.protocol))
 endpoint_maps = st.dictionaries(keys, endpoint_lists)
-profiles: st.SearchStrategy[Profile] = st.sampled_from(["modern", "2017"])
+profiles: st.SearchStrategy[ProxyBehavior] = st.sampled_from(
+    [ERAS["modern"].kube_proxy, ERAS["2017"].kube_proxy]
+)
 
 
-def node(profile: Profile) -> NodeConfig:
-    return NodeConfig("n", "192.0.2.7", Prefix.parse("10.1.0.0/16"), profile=profile)
+def node(profile: ProxyBehavior) -> NodeConfig:
+    return NodeConfig("n", "192.0.2.7", Prefix.parse("10.1.0.0/16"), behavior=profile)
 
 
-def lines_about(text: str, key: Key, profile: Profile) -> list[str]:
+def lines_about(text: str, key: Key, profile: ProxyBehavior) -> list[str]:
     name = key.text(profile)
     return [line for line in text.splitlines() if f'"{name} ' in line or f" {name} " in line]
 
@@ -60,7 +63,7 @@ def test_another_service_changes_no_rule_of_the_others(
     services: list[ServicePort],
     endpoints: dict[Key, Backends],
     extra: ServicePort,
-    profile: Profile,
+    profile: ProxyBehavior,
 ) -> None:
     services = [port for port in services if port.key != extra.key]
     alone = desired_ruleset(services, endpoints, node(profile)).restore_text()
@@ -74,7 +77,7 @@ def test_another_service_changes_no_rule_of_the_others(
 def test_order_of_input_does_not_matter(
     services: list[ServicePort],
     endpoints: dict[Key, Backends],
-    profile: Profile,
+    profile: ProxyBehavior,
     rng: random.Random,
 ) -> None:
     shuffled = rng.sample(services, len(services))
@@ -86,7 +89,7 @@ def test_order_of_input_does_not_matter(
 @pytest.mark.slow
 @given(service_sets, endpoint_maps, profiles)
 def test_every_jump_has_its_chain_and_every_chain_is_reached(
-    services: list[ServicePort], endpoints: dict[Key, Backends], profile: Profile
+    services: list[ServicePort], endpoints: dict[Key, Backends], profile: ProxyBehavior
 ) -> None:
     made = desired_ruleset(services, endpoints, node(profile))
     for table in (made.filter, made.nat):
@@ -119,7 +122,7 @@ class Namespace:
 @settings(max_examples=examples(50))
 @given(st.lists(st.tuples(carried_sets, endpoint_maps), min_size=1, max_size=3), profiles)
 def test_any_history_of_syncs_ends_in_the_state_of_the_last(
-    history: list[tuple[list[ServicePort], dict[Key, Backends]]], profile: Profile
+    history: list[tuple[list[ServicePort], dict[Key, Backends]]], profile: ProxyBehavior
 ) -> None:
     lived, fresh = Namespace(), Namespace()
     proxier = IptablesProxier(lived, node(profile))

@@ -16,6 +16,7 @@ from podwire.agents.cni.runtime import SandboxNetwork
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.daemon import Kubelet
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
@@ -260,10 +261,11 @@ async def node(
         state_dir=root,
         listen_port=0,
         token="secret",
-        era=era,
+        behavior=ERAS[era].kubelet,
+        tools=ERAS[era].tools,
     )
     plugin = WithHostPorts(
-        SandboxNetwork(NodeCni(kernel, root, era=era, rng=role.rng)), kernel, root
+        SandboxNetwork(NodeCni(kernel, root, behavior=ERAS[era].cni, rng=role.rng)), kernel, root
     )
     async with RestClient(KubeConfig(server=server), rng=role.rng) as client:
         kubelet = Kubelet(

@@ -35,6 +35,7 @@ from podwire.agents.kubelet.core.environment import command_line
 from podwire.agents.kubelet.core.sandbox import Sandbox
 from podwire.agents.kubelet.core.spec import ContainerSpec
 from podwire.emulator.base.clock import loop_clock
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.addr import Prefix, parse_ip
@@ -180,7 +181,7 @@ class _World:
             clock=self._clock,
             rng=random.Random(1),
             style="busybox" if busybox else "gnu",
-            era="2017" if "2017" in manners else "modern",
+            tools=ERAS["2017" if "2017" in manners else "modern"].tools,
         )
         return await run_command(context, ["sh", "-c", command]), out.text, err.text
 
@@ -243,7 +244,7 @@ class _World:
             log=cast("Any", log),
             kernel=self._kernel,
             role=RoleEnv(self._clock, random.Random(1)),
-            era="modern",
+            tools=ERAS["modern"].tools,
         )  # fmt: skip
         said = _described(pulled, argv)
         try:

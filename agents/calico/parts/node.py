@@ -100,8 +100,7 @@ class CalicoNetwork(NodeNetwork):
             clock=env.clock,
             log=env.child("cni").log,
             namespace_of=self._namespace,
-            # Calico 3.1 wrote nothing on pods.
-            annotate=None if config.era == "2018" else self._annotate,
+            annotate=self._annotate if config.era.calico_annotates_pods else None,
             programmed=self._programmed.is_set,
         )
         self._bird = NodeBird(network, machine)

@@ -81,8 +81,8 @@ class DeploymentLoop:
     async def _roll_out(
         self, deployment: Object, sets: list[Object], pods: dict[str, list[Object]]
     ) -> float | None:
-        now, era = self._context.now(), self._context.config.era
-        plan = plan_deployment(deployment, sets, pods, now, era)
+        now, hash_style = self._context.now(), self._context.config.behavior.template_hash
+        plan = plan_deployment(deployment, sets, pods, now, hash_style)
         try:
             return await self._context.carry_out(plan)
         except ApiError as error:

@@ -27,7 +27,7 @@ class IngressLoop:
     """There are two keys: the classes, and the controller."""
 
     def __init__(self, context: ControllerContext) -> None:
-        if context.config.era != "modern" or not context.config.installs_ingress:
+        if not (context.config.behavior.has_ingress and context.config.installs_ingress):
             return
         self._context = context
         self._accounts = context.informer(SERVICEACCOUNTS)

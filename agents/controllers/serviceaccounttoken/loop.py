@@ -31,7 +31,7 @@ class TokenLoop:
     def __init__(self, context: ControllerContext) -> None:
         self._context = context
         self._ca_pem = context.config.root_ca_pem or context.config.kubeconfig.ca_pem
-        self._makes_secrets = context.config.era != "modern"
+        self._makes_secrets = context.config.behavior.creates_token_secrets
         self._accounts = context.informer(SERVICEACCOUNTS)
         self._secrets = context.informer(SECRETS)
         queue = context.queue(self._reconcile)

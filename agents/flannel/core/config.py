@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, mask_of, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-Profile = Literal["modern", "2017"]
+    from podwire.emulator.base.eras import FlannelBehavior
+
 
 DEFAULT_VNI: Final = 1
 # Linux's default vxlan port, which flannel keeps; IANA's is 4789.
@@ -86,7 +88,7 @@ class NetworkConfig:
         )
 
 
-def parse_network_config(data: bytes, profile: Profile = "modern") -> NetworkConfig:
+def parse_network_config(data: bytes, behavior: FlannelBehavior = MODERN.flannel) -> NetworkConfig:
     """Parse and validate the document at ``<prefix>/config``; raises ConfigError."""
     if len(data) > MAX_CONFIG_BYTES:
         raise ConfigError(f"the network config has {len(data)} bytes (at most {MAX_CONFIG_BYTES})")
@@ -108,7 +110,7 @@ def parse_network_config(data: bytes, profile: Profile = "modern") -> NetworkCon
         )
     network = _network(fields.get("network"))
     subnet_len = _uint(fields, "subnetlen", "SubnetLen")
-    rules = _modern_length if profile == "modern" else _length_of_2017
+    rules = _modern_length if behavior.validates_subnets else _length_of_2017
     subnet_len = rules(network, subnet_len)
     size = 1 << (32 - subnet_len)
     lowest = _ip(fields, "subnetmin", "SubnetMin")
@@ -120,7 +122,7 @@ def parse_network_config(data: bytes, profile: Profile = "modern") -> NetworkCon
     # The first subnet is not used, as its first address is the network's.
     lowest = lowest or network.network + size
     highest = highest or network.network + network.size - size
-    if profile == "modern":
+    if behavior.validates_subnets:
         for name, value in (("SubnetMin", lowest), ("SubnetMax", highest)):
             if value != value & mask_of(subnet_len):
                 raise ConfigError(f"{name} is not on a SubnetLen boundary: {format_ip(value)}")

@@ -1,7 +1,7 @@
 """The keys and values of leases in etcd; pure.
 
 Key ``<prefix>/subnets/10.2.59.0-24`` (dual stack: ``10.12.13.0-24&fd00:12:13::-56``), value JSON in
-the field order of Go's struct without spaces.  All versions can be read; the profile decides which
+the field order of Go's struct without spaces.  All versions can be read; the era decides which
 one is written (flannel, pkg/subnet/subnet.go and pkg/backend/vxlan).
 """
 
@@ -12,11 +12,12 @@ import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
 
 if TYPE_CHECKING:
-    from podwire.agents.flannel.core.config import Profile
+    from podwire.emulator.base.eras import FlannelBehavior
 
 _KEY: Final = re.compile(r"(\d+\.\d+\.\d+\.\d+)-(\d+)(?:&([a-f\d:]+)-(\d+))?")
 # What flannel itself writes.  Each node reads that of each other one, and as JSON it takes five
@@ -98,10 +99,10 @@ def parse_key(text: str) -> LeaseKey | None:
     return LeaseKey(subnet, ipv6)
 
 
-def format_value(attrs: LeaseAttrs, profile: Profile = "modern") -> bytes:
-    """Return the value's exact bytes; ``2017`` is without the fields that flannel 0.15 added."""
+def format_value(attrs: LeaseAttrs, behavior: FlannelBehavior = MODERN.flannel) -> bytes:
+    """Return the value's exact bytes."""
     parts = [f'"PublicIP":"{format_ip(attrs.public_ip)}"']
-    if profile == "modern":
+    if behavior.has_extended_leases:
         parts.append('"PublicIPv6":null')
     if attrs.backend_type:
         parts.append(f'"BackendType":"{attrs.backend_type}"')
@@ -110,10 +111,10 @@ def format_value(attrs: LeaseAttrs, profile: Profile = "modern") -> bytes:
     return ("{" + ",".join(parts) + "}").encode()
 
 
-def format_vxlan_data(vni: int, mac: bytes, profile: Profile = "modern") -> str:
-    """Return BackendData of a vxlan lease; ``2017`` has no VNI field."""
+def format_vxlan_data(vni: int, mac: bytes, behavior: FlannelBehavior = MODERN.flannel) -> str:
+    """Return BackendData of a vxlan lease."""
     text = f'"VtepMAC":"{format_mac(mac)}"'
-    return f'{{"VNI":{vni},{text}}}' if profile == "modern" else f"{{{text}}}"
+    return f'{{"VNI":{vni},{text}}}' if behavior.has_extended_leases else f"{{{text}}}"
 
 
 def parse_value(data: bytes) -> LeaseAttrs:

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.eras import MODERN
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from podwire.agents.flannel.core.config import Profile
+    from podwire.emulator.base.eras import FlannelBehavior
     from podwire.emulator.net.addr import Prefix
 
     # (table, chain) to its rules as iptables-save prints them, without ``-A CHAIN``.
@@ -49,9 +51,11 @@ class RuleSet(NamedTuple):
         return tuple(jump for jump in self.jumps if jump[1] not in read(self.table, jump[0]))
 
 
-def masquerade_rules(network: Prefix, subnet: Prefix, profile: Profile = "modern") -> RuleSet:
+def masquerade_rules(
+    network: Prefix, subnet: Prefix, behavior: FlannelBehavior = MODERN.flannel
+) -> RuleSet:
     """Rules that masquerade traffic between pods and the outside; ``subnet`` is this node's."""
-    if profile == "2017":
+    if not behavior.has_own_chain:
         return RuleSet(
             "nat", "", (),
             (

@@ -46,10 +46,10 @@ class FlannelNetwork(NodeNetwork):
         self._machine = machine
         root = machine.config.root
         self.plugin = SandboxNetwork(
-            NodeCni(machine.kernel, root, era=machine.config.profile, rng=machine.env.rng)
+            NodeCni(machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng)
         )
         (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
-        if machine.config.profile == "2017":
+        if machine.config.era.flannel.has_options_file:
             (root / OPTIONS_FILE).write_text(_options(machine.config))
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
@@ -80,7 +80,7 @@ class FlannelNetwork(NodeNetwork):
             subnet_file=str(config.root / SUBNET_FILE),
             docker_opts_file=str(config.root / "run/flannel/flannel_docker_opts.env"),
             iface=self._machine.nic,
-            profile=config.profile,
+            behavior=config.era.flannel,
             vxlan_source_ports=self._machine.vxlan_source_ports,
             servers=self._machine.servers,
             reading_nodes=self._machine.reading_nodes,

@@ -22,10 +22,10 @@ NETWORK_NOT_READY: Final = (
 )
 
 
-def node_labels(name: str, more: Mapping[str, str], era: str = "modern") -> dict[str, str]:
+def node_labels(name: str, more: Mapping[str, str], *, stable: bool = True) -> dict[str, str]:
     """The labels that a kubelet sets at registration; ``more`` are configured ones."""
     labels = {"kubernetes.io/hostname": name}
-    if era == "2017":
+    if not stable:
         labels |= {"beta.kubernetes.io/arch": "amd64", "beta.kubernetes.io/os": "linux"}
     else:
         labels = {
@@ -50,7 +50,9 @@ def new_node(config: KubeletConfig, status: Object) -> Object:
         "kind": "Node",
         "metadata": {
             "name": config.node_name,
-            "labels": node_labels(config.node_name, config.labels, config.era),
+            "labels": node_labels(
+                config.node_name, config.labels, stable=config.behavior.has_stable_labels
+            ),
             "annotations": {
                 **{key: text for key, text in config.annotations().items() if text},
                 UNDERLAY_ANNOTATION: config.underlay_host,
@@ -108,9 +110,9 @@ def node_status(
             "bootID": boot_id,
             "kernelVersion": "6.1.0-podwire",
             "osImage": "Podwire emulated Linux",
-            "containerRuntimeVersion": config.runtime_version,
-            "kubeletVersion": config.kubelet_version,
-            "kubeProxyVersion": config.kubelet_version,
+            "containerRuntimeVersion": config.behavior.runtime,
+            "kubeletVersion": config.behavior.version,
+            "kubeProxyVersion": config.behavior.version,
             "operatingSystem": "linux",
             "architecture": "amd64",
         },

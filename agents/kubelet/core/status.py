@@ -88,7 +88,7 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
         ],
         "qosClass": qos_class(pod),
     }
-    if config.era != "2017":
+    if config.behavior.has_full_pod_status:
         status["hostIPs"] = [{"ip": config.node_ip}]
     if pod.init_containers:
         status["initContainerStatuses"] = [
@@ -104,7 +104,7 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
         status["reason"], status["message"] = record.ended_early
     if ip:
         status["podIP"] = ip
-        if config.era != "2017":
+        if config.behavior.has_full_pod_status:
             status["podIPs"] = [{"ip": ip}]
     return status
 
@@ -146,7 +146,7 @@ def _conditions(
     ]
     not_ready = [each.name for each in pod.containers if not record.container(each.name).ready]
     wanted: list[tuple[str, bool, str, str]] = []
-    if config.era != "2017":
+    if config.behavior.has_full_pod_status:
         alive = bool(record.sandbox_id) and not record.sandbox_gone
         wanted.append(("PodReadyToStartContainers", alive, "", ""))
     if phase == "Succeeded":
@@ -161,7 +161,7 @@ def _conditions(
         else (not not_ready, *_ready_text(not_ready))
     )
     wanted.append(("Ready", *ready))
-    if config.era != "2017":
+    if config.behavior.has_full_pod_status:
         wanted.append(("ContainersReady", *ready))
     wanted.append(("PodScheduled", True, "", ""))
     known = {each["type"]: each for each in (pod.obj.get("status") or {}).get("conditions") or ()}
@@ -249,7 +249,7 @@ def _container_status(
         status["lastState"] = {"terminated": _terminated(last, config)}
     if state.container_id:
         status["containerID"] = f"{config.runtime}://{state.container_id}"
-    if config.era != "2017":
+    if config.behavior.has_full_pod_status:
         status["started"] = state.started
     return status
 

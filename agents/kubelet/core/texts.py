@@ -1,4 +1,4 @@
-"""Event texts of the kubelet, by era (pure).  Sources: pkg/kubelet/events, kuberuntime."""
+"""Event messages of the kubelet (pure).  Sources: pkg/kubelet/events, kuberuntime."""
 
 from __future__ import annotations
 
@@ -26,19 +26,10 @@ def already_present(image: str) -> str:
     return f'Container image "{image}" already present on machine'
 
 
-def pulling(image: str, era: str) -> str:
-    """Pulling."""
-    return f'Pulling image "{image}"' if era == "modern" else f'pulling image "{image}"'
-
-
-def pulled(image: str, seconds: float, size_bytes: int, era: str) -> str:
-    """Pulled, after a pull."""
-    if era != "modern":
-        return f'Successfully pulled image "{image}"'
-    took = format_duration(max(seconds, 0.001), 3)
-    return (
-        f'Successfully pulled image "{image}" in {took} ({took} including waiting). '
-        f"Image size: {size_bytes} bytes."
+def pulled(template: str, image: str, seconds: float, size_bytes: int) -> str:
+    """Fill in ``KubeletEvents.pulled``."""
+    return template.format(
+        image=image, took=format_duration(max(seconds, 0.001), 3), size=size_bytes
     )
 
 
@@ -55,31 +46,9 @@ def no_pull_secrets(names: list[str]) -> str:
     )
 
 
-def created(container: str, container_id: str, era: str) -> str:
-    """Created."""
-    if era == "2017":
-        return f"Created container with docker id {container_id[:12]}"
-    if era == "2018":
-        return "Created container"
-    return f"Created container: {container}"
-
-
-def started(container: str, container_id: str, era: str) -> str:
-    """Started."""
-    if era == "2017":
-        return f"Started container with docker id {container_id[:12]}"
-    if era == "2018":
-        return "Started container"
-    return f"Started container {container}"
-
-
-def stopping(container: str, container_id: str, pod: str, era: str) -> str:
-    """Killing, because the pod is deleted."""
-    if era == "2017":
-        return f"Killing container with docker id {container_id[:12]}: Need to kill pod."
-    if era == "2018":
-        return f"Killing container with id docker://{container}:Need to kill Pod"
-    return f"Stopping container {container}"
+def of_container(template: str, name: str, container_id: str) -> str:
+    """Fill in ``KubeletEvents.created``, ``started`` or ``stopping``."""
+    return template.format(name=name, id=container_id[:12])
 
 
 def liveness_restart(container: str) -> str:

@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
 # How long ``docker stop`` waits before it kills.
 STOP_S: Final = 10.0
-VERSIONS: Final = {"2017": "1.12.6", "2018": "17.03.2-ce"}
 
 
 async def docker(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
@@ -43,7 +42,7 @@ async def docker(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
         ctx.out("".join(f"    {name}\n" for name in sorted(_VERBS)))
         return 0
     if words[0] in ("-v", "--version"):
-        ctx.out(f"Docker version {VERSIONS.get(ctx.era, VERSIONS['2018'])}\n")
+        ctx.out(f"Docker version {ctx.tools.docker}\n")
         return 0
     name = words.pop(0)
     if name not in _VERBS:
@@ -321,7 +320,7 @@ async def _top(runtime: Runtime, ctx: ShellContext, options: Options, words: lis
 
 
 async def _version(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:
-    version = VERSIONS.get(ctx.era, VERSIONS["2018"])
+    version = ctx.tools.docker
     for part in ("Client", "Server"):
         ctx.out(f"{part}:\n Version:      {version}\n OS/Arch:      linux/amd64\n")
         ctx.out("\n" if part == "Client" else "")

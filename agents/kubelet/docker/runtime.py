@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.agents.kubelet.docker.core.listing import LocalImage
 from podwire.agents.kubelet.docker.core.record import (
     PAUSE_COMMAND,
-    PAUSE_IMAGES,
     POD,
     DockerContainer,
     docker_name,
@@ -23,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.kubelet.logs import ContainerLog
     from podwire.agents.kubelet.worker import PodWorker
+    from podwire.emulator.base.eras import KubeletBehavior
     from podwire.emulator.userland.workloads.image import PulledImage
 
 # The size of the pause image.
@@ -41,10 +41,10 @@ class Found(NamedTuple):
 class Runtime:
     """Reads the kubelet's records."""
 
-    def __init__(self, kubelet: Kubelet | None, era: str) -> None:
+    def __init__(self, kubelet: Kubelet | None, behavior: KubeletBehavior) -> None:
         """``kubelet`` is None while it starts."""
         self._kubelet = kubelet
-        self._era = era
+        self._behavior = behavior
 
     def containers(self) -> list[Found]:
         """All containers of the node's pods, those that ended included."""
@@ -89,7 +89,7 @@ class Runtime:
                 DockerContainer(
                     sandbox.sandbox_id,
                     self._name(worker, POD, ports, 0, sandbox.sandbox_id),
-                    PAUSE_IMAGES.get(self._era, PAUSE_IMAGES["2018"]),
+                    self._behavior.pause_image,
                     "",
                     PAUSE_COMMAND,
                     record.start_time,
@@ -180,4 +180,13 @@ class Runtime:
 
     def _name(self, worker: PodWorker, name: str, spec: object, attempt: int, run: str) -> str:
         pod = worker.pod
-        return docker_name(name, spec, pod.name, pod.namespace, pod.uid, attempt, run, self._era)
+        return docker_name(
+            name,
+            spec,
+            pod.name,
+            pod.namespace,
+            pod.uid,
+            attempt,
+            run,
+            hashed=self._behavior.hashes_container_names,
+        )

@@ -21,14 +21,14 @@ _SERVICES_FIRST = (names.SERVICES, names.FORWARD)
 
 def common_rules(node: NodeConfig) -> Ruleset:
     """The rules that are there without any service."""
-    if node.profile == "modern":
+    if not node.behavior.has_legacy_rules:
         return modern.common_rules(node)
     return release_1_5.common_rules(node)
 
 
 def choose_endpoints(service: ServicePort, backends: Backends, node: NodeConfig) -> Choice:
     """The endpoints that a service port's rules lead to."""
-    if node.profile == "modern":
+    if not node.behavior.has_legacy_rules:
         return choose(service, backends, node.node_name, node.zone)
     return release_1_5.choose(backends)
 
@@ -45,7 +45,7 @@ def port_rules(
 
     The chains of ``known`` endpoints may be left out.
     """
-    if node.profile == "modern":
+    if not node.behavior.has_legacy_rules:
         return modern.port_rules(service, chosen, node, large=large, known=known)
     return release_1_5.port_rules(service, chosen, node)
 
@@ -53,8 +53,8 @@ def port_rules(
 def desired_ruleset(
     services: Iterable[ServicePort], endpoints: Mapping[Key, Backends], node: NodeConfig
 ) -> Ruleset:
-    """All rules for a node, as the kube-proxy version of its profile writes them."""
-    ordered = sorted(services, key=lambda port: (port.key.text(node.profile), port.protocol))
+    """All rules for a node, as the kube-proxy version of its era writes them."""
+    ordered = sorted(services, key=lambda port: (port.key.text(node.behavior), port.protocol))
     known = [(service, endpoints.get(service.key, NO_BACKENDS)) for service in ordered]
     large = sum(len(backends) for _, backends in known) > LARGE_CLUSTER_ENDPOINTS
     common = common_rules(node)

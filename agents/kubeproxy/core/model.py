@@ -10,22 +10,24 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.emulator.base.eras import ProxyBehavior
+
     Object = Mapping[str, Any]
 
-Profile = Literal["modern", "2017"]
 Mode = Literal["iptables", "nftables"]
 
 # kube-proxy ignores services with these labels.
 _PROXY_NAME_LABEL: Final = "service.kubernetes.io/service-proxy-name"
 _HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 _SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
-# The predecessor of externalTrafficPolicy; only the 2017 profile reads it.
+# The predecessor of externalTrafficPolicy; only kube-proxy 1.5 reads it.
 _ONLY_LOCAL: Final = "service.beta.kubernetes.io/external-traffic"
 # As the endpointslice controller writes them.
 _READY: Final = {"ready": True, "serving": True, "terminating": False}
@@ -43,9 +45,9 @@ class Key(NamedTuple):
     service: str
     port: str
 
-    def text(self, profile: Profile = "modern") -> str:
-        """``ns/name:port``; an unnamed port has no colon, except in the 2017 profile."""
-        colon = self.port or profile == "2017"
+    def text(self, behavior: ProxyBehavior = MODERN.kube_proxy) -> str:
+        """``ns/name:port``; an unnamed port has no colon, except in kube-proxy 1.5."""
+        colon = self.port or behavior.colon_for_unnamed_port
         return f"{self.namespace}/{self.service}{':' + self.port if colon else ''}"
 
 
@@ -120,7 +122,7 @@ def _prefixes(values: Iterable[Any]) -> tuple[Prefix, ...]:
     return tuple(found)
 
 
-def read_service(service: Object, profile: Profile = "modern") -> list[ServicePort]:
+def read_service(service: Object, behavior: ProxyBehavior = MODERN.kube_proxy) -> list[ServicePort]:
     """The ports of a Service object; none for headless, ExternalName and ignored ones."""
     metadata, spec = service["metadata"], service.get("spec") or {}
     labels = metadata.get("labels") or {}
@@ -132,10 +134,10 @@ def read_service(service: Object, profile: Profile = "modern") -> list[ServicePo
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     annotations = metadata.get("annotations") or {}
     external_local = spec.get("externalTrafficPolicy") == "Local" or (
-        profile == "2017" and annotations.get(_ONLY_LOCAL) == "OnlyLocal"
+        behavior.reads_only_local and annotations.get(_ONLY_LOCAL) == "OnlyLocal"
     )
     source_ranges = _prefixes(spec.get("loadBalancerSourceRanges") or ())
-    if profile == "modern" and any(prefix.length == 0 for prefix in source_ranges):
+    if behavior.skips_open_ranges and any(prefix.length == 0 for prefix in source_ranges):
         # Every source is allowed, so the port needs no firewall chain.
         source_ranges = ()
     affinity_s = 0

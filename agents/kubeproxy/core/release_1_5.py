@@ -1,4 +1,4 @@
-"""The rules of kube-proxy 1.5 in iptables mode, for the 2017 profile; pure.
+"""The rules of kube-proxy 1.5 in iptables mode (pure).
 
 After syncProxyRules of kubernetes 1.5, pkg/proxy/iptables/proxier.go.  The chains KUBE-MARK-DROP
 and KUBE-FIREWALL, which that release's kubelet makes, are part of the rules here.
@@ -92,7 +92,7 @@ class _PortBuilder:
         self.filter, self.nat = self.made.filter, self.made.nat
 
     def add(self, service: ServicePort, chosen: Choice) -> None:
-        name, protocol = service.key.text("2017"), service.protocol
+        name, protocol = service.key.text(self._node.behavior), service.protocol
         chain = names.service_chain("SVC", name, protocol)
         local_chain = names.service_chain("XLB", name, protocol)
         self.nat.chain(chain)

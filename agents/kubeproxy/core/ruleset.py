@@ -6,11 +6,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.kubeproxy.core.names import is_service_chain
+from podwire.emulator.base.eras import MODERN
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from podwire.agents.kubeproxy.core.model import Mode, Profile
+    from podwire.agents.kubeproxy.core.model import Mode
+    from podwire.emulator.base.eras import ProxyBehavior
     from podwire.emulator.net.addr import Prefix
 
     # (table, chain) to its rules as iptables-save prints them, without ``-A CHAIN``.
@@ -35,7 +37,7 @@ class NodeConfig:
     node_ip: str
     cluster_cidr: Prefix | None = None
     zone: str = ""
-    profile: Profile = "modern"
+    behavior: ProxyBehavior = MODERN.kube_proxy
     mode: Mode = "iptables"
     masquerade_all: bool = False
     random_fully: bool = True

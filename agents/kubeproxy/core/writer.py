@@ -301,7 +301,7 @@ class Writer:
 
     def _is_simple(self, service: ServicePort) -> bool:
         """Whether an endpoint has one rule in one chain of the service."""
-        modern = self._node.profile == "modern"
+        modern = not self._node.behavior.has_legacy_rules
         return modern and not service.affinity_s and not service.uses_local_endpoints
 
     def _rules_of(self, written: _Written | None, known: Container[str]) -> PortRules:
@@ -410,7 +410,7 @@ class Writer:
     def _has_plain_endpoints(self, written: _Written | None) -> bool:
         """Whether the chains of its endpoints are alike, also if there are none."""
         return written is None or (
-            self._node.profile == "modern" and not written.service.affinity_s
+            not self._node.behavior.has_legacy_rules and not written.service.affinity_s
         )
 
     def _rewrite_endpoints(self, old: _Written | None, new: _Written | None) -> None:

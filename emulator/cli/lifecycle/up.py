@@ -16,6 +16,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from podwire.agents import networks
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.imports import importing
@@ -24,7 +25,7 @@ from podwire.emulator.base.open_files import check_limit
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.lifecycle.progress import Progress
 from podwire.emulator.cli.log_lines import LogLines
-from podwire.emulator.cluster.spec.cluster_file import CONTROL_TRAFFIC, ERAS
+from podwire.emulator.cluster.spec.cluster_file import CONTROL_TRAFFIC
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
 from podwire.emulator.cluster.spec.request import Request, with_absolute_files
 from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
@@ -114,7 +115,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_open_option(parser)
     parser.add_argument(
         "--era",
-        choices=ERAS,
+        choices=tuple(ERAS),
         help="emulate the node software of this period (default: the cluster file's, or modern)",
     )
     parser.add_argument(

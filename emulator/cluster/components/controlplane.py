@@ -15,6 +15,7 @@ from podwire.agents.apiserver.inside import InsideAccess
 from podwire.agents.controllers import ControllersConfig, NodeTimings, run_controllers
 from podwire.agents.pod_network import ControlPlane
 from podwire.agents.scheduler.daemon import SchedulerConfig, run_scheduler
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import ApiServerConfig
     from podwire.agents.pod_network import ControlPlaneNetwork
+    from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
@@ -35,7 +37,7 @@ class ControlPlaneConfig:
     scheduler: KubeConfig
     network: ControlPlaneNetwork
     cluster_dns: str = ""
-    era: str = "modern"
+    controller_behavior: ControllerBehavior = MODERN.controllers
     # --node-monitor-grace-period.
     not_ready_after_s: float = NodeTimings().monitor_grace_s
     balancer_pool: str = ""
@@ -84,7 +86,7 @@ async def run_controlplane(
                 ControllersConfig(
                     config.controllers,
                     cluster_dns=config.cluster_dns,
-                    era=config.era,
+                    behavior=config.controller_behavior,
                     balancer_pool=config.balancer_pool,
                     installs_ingress=config.addons.ingress,
                     storage_class=config.addons.storage_class,

@@ -20,10 +20,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.controllers.shared.core.actions import Action
+    from podwire.emulator.base.eras import ControllerBehavior
 
 
 def first_objects(
-    ca_pem: str, era: str, addons: Addons = DEFAULT_ADDONS
+    ca_pem: str, behavior: ControllerBehavior, addons: Addons = DEFAULT_ADDONS
 ) -> tuple[dict[str, Any], ...]:
     """The objects, without what the API server adds; ``ca_pem`` is the cluster's CA."""
     actions: list[Action] = []
@@ -31,7 +32,7 @@ def first_objects(
         namespace = {"metadata": {"name": name}}
         actions += plan_account(namespace, None).actions
         actions += plan_root_ca(namespace, None, ca_pem).actions
-    if era == "modern" and addons.ingress:
+    if behavior.has_ingress and addons.ingress:
         actions += ingress_classes()
     return (*_made_by(actions), default_class(addons.storage_class))
 

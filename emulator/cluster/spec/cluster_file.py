@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
+from podwire.emulator.base.eras import ERAS, MODERN, find_era
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons, read_addons
 from podwire.emulator.cluster.spec.balancer_pool import read_pool
@@ -43,6 +44,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.node.core.published import PublishedPort
     from podwire.agents.pod_network import Network
+    from podwire.emulator.base.eras import Era
 
 API_VERSION: Final = "podwire.dev/v1alpha1"
 
@@ -58,7 +60,6 @@ FIRST_CLIENT_OFFSET: Final = 10
 MAX_EMULATED_CONTROL: Final = 5
 CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
 # Whose behaviour and output people know from courses: CoreOS in 2017, kubeadm in 2018.
-ERAS: Final = ("modern", "2018", "2017")
 MAX_NAME: Final = 40
 MAX_NODE_NAME: Final = 63
 # RFC 1123 labels.
@@ -129,8 +130,7 @@ class ClusterSpec:
     # Cluster DNS is installed; names outside the cluster are resolved by the host.
     dns: bool = True
     external_dns: bool | tuple[str, int] = False
-    # The time whose programs nodes run, one of ERAS.
-    era: str = "modern"
+    era: Era = MODERN
     # What Kubernetes calls its nodes, one of NODE_NAMES.
     node_names: str = "hostname"
     timings: Timings = DEFAULT_TIMINGS
@@ -224,7 +224,7 @@ def load_spec(
     external_dns = read_external_dns(top)
     traffic_in_file = top.choice("controlTraffic", "auto", CONTROL_TRAFFIC)
     control_traffic = control_traffic or traffic_in_file
-    era_in_file = top.choice("era", "modern", ERAS)
+    era_in_file = top.choice("era", MODERN.name, tuple(ERAS))
     open_in_file = top.boolean("open", False)
     node_names = top.choice("nodeNames", "hostname", NODE_NAMES)
     timings = read_timings(Fields(top.get("timings", {}), "timings"))
@@ -233,12 +233,12 @@ def load_spec(
     source = images.choice("source", BUILT_IN, IMAGE_SOURCES)
     host_paths = read_host_paths(images)
     images.refuse_unknown()
-    era = era or era_in_file
-    proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), era)
+    behaviors = find_era(era or era_in_file)
+    proxy_mode = read_mode(Fields(top.get("kubeProxy", {}), "kubeProxy"), behaviors)
     zone_spec = read_zones(top, zones)
     node_specs = _nodes(list(changed_nodes) or asked, node_network, gateway, zone_spec)
     machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
-    pool = read_pool(top, node_network, machines, by_default=era == "modern")
+    pool = read_pool(top, node_network, machines, by_default=behaviors.has_default_balancer_pool)
     addons = read_addons(Fields(top.get("addons", {}), "addons"))
     client_count = top.number("clients", 0, 0, MAX_CLIENTS)
     if clients is not None:
@@ -269,7 +269,7 @@ def load_spec(
         is_open or open_in_file,
         dns_in_file if dns is None else dns,
         external_dns,
-        era,
+        behaviors,
         node_names,
         timings,
         rbac or rbac_in_file,

@@ -88,7 +88,6 @@ class VirtualNode(SimulatedNode):
     # What lets its programs fail; it outlives a crash.
     programs: ProgramFaults
     dns: str = ""
-    era: str = "modern"
     heartbeat_s: float = DEFAULT_TIMINGS.heartbeat_s
     has_rbac: bool = False
     proxy_mode: Mode = "iptables"
@@ -143,7 +142,6 @@ class VirtualNode(SimulatedNode):
             listen_host="",
             listen_port=0,
             cluster_dns=self.dns,
-            era=self.era,
             heartbeat_s=self.heartbeat_s,
             has_rbac=self.has_rbac,
         )

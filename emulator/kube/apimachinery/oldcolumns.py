@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _TEMPLATES_2017: Final = "Container(s)|Image(s)|Selector"
 _TEMPLATES_2018: Final = "Containers|Images|Selector"
 _COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
-    "2017": {
+    "1.5": {
         "Pod": ("Name|Ready|Status|Restarts|Age", "IP|Node"),
         "Service": ("Name|Cluster-IP|External-IP|Port(s)|Age", "Selector"),
         "Deployment": ("Name|Desired|Current|Up-to-date|Available|Age", ""),
@@ -40,7 +40,7 @@ _COLUMNS: Final[Mapping[str, Mapping[str, tuple[str, str]]]] = {
             "",
         ),
     },
-    "2018": {
+    "1.11": {
         "Pod": ("Name|Ready|Status|Restarts|Age", "IP|Node"),
         "Service": ("Name|Type|Cluster-IP|External-IP|Port(s)|Age", "Selector"),
         "Deployment": ("Name|Desired|Current|Up-to-date|Available|Age", _TEMPLATES_2018),
@@ -172,15 +172,15 @@ _CELLS_2017: Final[Mapping[tuple[str, str], Cell]] = {
 }
 
 
-def old_printer(kind: str, era: str) -> Printer | None:
-    """The columns of a kind in an era; None if they are today's, but for short ages."""
-    if kind not in _COLUMNS.get(era, {}):
+def old_printer(kind: str, release: str) -> Printer | None:
+    """The columns of a kind in a kubectl release; None if they are today's, but for short ages."""
+    if kind not in _COLUMNS.get(release, {}):
         return None
     today: Printer = import_module(f"{__package__}.kinds.{_MODULES[kind]}").KIND.printer
     names = [column.name for column in today.columns]
-    normal, wide = (text.split("|") if text else [] for text in _COLUMNS[era][kind])
+    normal, wide = (text.split("|") if text else [] for text in _COLUMNS[release][kind])
     own = {name: cell for (owner, name), cell in _CELLS.items() if owner == kind}
-    if era == "2017":
+    if release == "1.5":
         own |= {name: cell for (owner, name), cell in _CELLS_2017.items() if owner == kind}
     own["Age"] = _age
 

@@ -8,6 +8,7 @@ import posixpath
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Protocol
 
+from podwire.emulator.base.eras import MODERN
 from podwire.emulator.userland.shell.processes import Processes
 
 if TYPE_CHECKING:
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.base.eras import Tools
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
@@ -181,8 +183,8 @@ class Command:
 class ShellContext:
     """The context in which commands run: a node or a container.
 
-    ``style`` is the kind of tools, "gnu" (nodes, Debian images) or "busybox"; ``era``, "2017" or
-    "modern", selects between output formats that changed over the years.  ``interrupt`` is set by
+    ``style`` is the kind of tools, "gnu" (nodes, Debian images) or "busybox"; ``tools`` selects
+    among versions and output formats that changed over the years.  ``interrupt`` is set by
     SIGINT.  With ``tty``, a shell prints a prompt.  If the user's side edits lines (``podwire
     shell``), ``send_prompt`` asks it for a line, with an empty prompt if a command reads input.
     ``edit(program, name, text)`` opens a text in the user's editor; both are None for no text.
@@ -205,7 +207,7 @@ class ShellContext:
     rng: random.Random
     stdin: asyncio.StreamReader | None = None
     style: str = "gnu"
-    era: str = "modern"
+    tools: Tools = MODERN.tools
     interrupt: asyncio.Event = field(default_factory=asyncio.Event)
     cwd: str = "/"
     status: int = 0

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.kube.apimachinery import lifecycle
 from podwire.emulator.kube.apimachinery.convert import from_storage, to_storage
 from podwire.emulator.kube.apimachinery.kinds.releases import kinds_of
@@ -358,7 +359,7 @@ def test_what_was_stored_before_a_rule_may_stay_but_not_grow() -> None:
 
 
 def test_an_ingress_of_2018_is_validated_by_its_own_fields() -> None:
-    kinds = Registry(kinds_of("2018", load_kinds()))
+    kinds = Registry(kinds_of(ERAS["2018"].api_server.beta_versions, load_kinds()))
     ingresses = kinds.get("extensions", "v1beta1", "ingresses")
     backend = {"serviceName": "web", "servicePort": 80}
     created(ingresses, {"metadata": {"name": "i"}, "spec": {"backend": backend}})

@@ -10,6 +10,7 @@ from podwire.agents.apiserver.registry.bootstrap import NAMESPACES
 from podwire.agents.controllers.ingress.core import ingress_classes
 from podwire.agents.controllers.rootcacertpublisher.core import ROOT_CA, plan_root_ca
 from podwire.agents.controllers.serviceaccount.core import DEFAULT_ACCOUNT, plan_account
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.components.first_objects import first_objects
 from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -18,7 +19,7 @@ CA = "-----BEGIN CERTIFICATE-----"
 
 
 def found(era: str) -> dict[tuple[str, str, str], dict[str, Any]]:
-    objects = first_objects(CA, era)
+    objects = first_objects(CA, ERAS[era].controllers)
     keys = [
         (each["kind"], each["metadata"].get("namespace", ""), each["metadata"]["name"])
         for each in objects
@@ -43,7 +44,7 @@ def test_only_new_kubernetes_has_classes_of_ingresses() -> None:
 
 def test_addons_choose_the_classes() -> None:
     addons = load_spec("addons: {ingress: false, storageClass: standard}").addons
-    objects = first_objects(CA, "modern", addons)
+    objects = first_objects(CA, ERAS["modern"].controllers, addons)
     classes = [(o["kind"], o["metadata"]["name"]) for o in objects if o["kind"].endswith("Class")]
     assert classes == [("StorageClass", "standard")]
 

@@ -8,6 +8,7 @@ import pytest
 
 from podwire.agents.cni.bridge import BridgeConf, BridgePlugin
 from podwire.agents.cni.result import AddressConf
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import parse_ip
 from tests.support.joined_kernels import Segment
 
@@ -16,7 +17,7 @@ from tests.support.joined_kernels import Segment
 def test_a_pod_with_the_address_of_a_deleted_one_is_reached_at_once(era: str) -> None:
     net = Segment(nodes=1)
     (kernel,) = net.kernels
-    plugin = BridgePlugin(kernel, era=era, rng=random.Random(1))
+    plugin = BridgePlugin(kernel, behavior=ERAS[era].cni, rng=random.Random(1))
     conf = BridgeConf.parse({"bridge": "cni0", "mtu": 1450})
     address = AddressConf(parse_ip("10.2.1.7"), 24, parse_ip("10.2.1.1"), 0)
     other = net.pod(0, 9)

@@ -45,16 +45,18 @@ def test_a_value_that_does_not_parse_names_the_file(line: str) -> None:
 
 def test_an_absent_file_speaks_the_text_of_its_era() -> None:
     path = "/run/flannel/subnet.env"
-    assert str(missing_file(path, "2017")) == f"open {path}: no such file or directory"
-    assert str(missing_file(path, "modern")) == (
+    assert str(missing_file(path, legacy=True)) == f"open {path}: no such file or directory"
+    assert str(missing_file(path, legacy=False)) == (
         f"failed to load flannel 'subnet.env' file: open {path}: no such file or directory. "
         "Check the flannel pod log for this node."
     )
 
 
 def test_the_seed_configuration_renders_the_seed_bridge() -> None:
-    conf = parse_conf(default_conf("2017")[1], "10-flannel.conf").plugins[0]
-    assert render_delegate({**conf, "cniVersion": ""}, parse_subnet_env(SUBNET_ENV), "2017") == {
+    conf = parse_conf(default_conf(legacy=True)[1], "10-flannel.conf").plugins[0]
+    assert render_delegate(
+        {**conf, "cniVersion": ""}, parse_subnet_env(SUBNET_ENV), legacy=True
+    ) == {
         "ipMasq": False,
         "ipam": {
             "routes": [{"dst": "10.2.0.0/16"}],
@@ -70,9 +72,9 @@ def test_the_seed_configuration_renders_the_seed_bridge() -> None:
 
 
 def test_the_modern_configuration_renders_ranges_and_hairpin() -> None:
-    conf = parse_conf(default_conf("modern")[1], "10-flannel.conflist")
+    conf = parse_conf(default_conf(legacy=False)[1], "10-flannel.conflist")
     assert [plugin["type"] for plugin in conf.plugins] == ["flannel", "portmap"]
-    delegate = render_delegate(conf.plugins[0], parse_subnet_env(SUBNET_ENV), "modern")
+    delegate = render_delegate(conf.plugins[0], parse_subnet_env(SUBNET_ENV), legacy=False)
     assert delegate["ipam"] == {
         "type": "host-local",
         "ranges": [[{"subnet": "10.2.59.0/24"}]],
@@ -85,7 +87,7 @@ def test_the_modern_configuration_renders_ranges_and_hairpin() -> None:
 @pytest.mark.parametrize("field", ["name", "ipam"])
 def test_a_delegate_may_not_bring_what_flannel_sets(field: str) -> None:
     with pytest.raises(CniError, match=f"must not have '{field}' field"):
-        render_delegate({"delegate": {field: "x"}}, parse_subnet_env(SUBNET_ENV), "modern")
+        render_delegate({"delegate": {field: "x"}}, parse_subnet_env(SUBNET_ENV), legacy=False)
 
 
 @pytest.mark.parametrize(

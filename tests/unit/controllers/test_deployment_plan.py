@@ -20,6 +20,7 @@ from podwire.agents.controllers.deployment.core.status import deployment_status,
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
 from podwire.agents.controllers.shared.core.replicas import plan_replicas, replicaset_status
 from podwire.agents.controllers.shared.core.template import fnv32a, safe_encode, template_hash
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.kube.apimachinery.patch import mergepatch
 from podwire.emulator.kube.client.meta import format_time
 
@@ -388,7 +389,7 @@ def test_pausing_and_resuming_is_noted_once() -> None:
     ],
 )
 def test_replicasets_are_named_as_in_their_time(era: str, label: str, name: str) -> None:
-    rs = new_replicaset(deployment(), 3, 1, era)
+    rs = new_replicaset(deployment(), 3, 1, ERAS[era].controllers.template_hash)
     hash_ = rs["metadata"]["labels"]["pod-template-hash"]
     assert re.fullmatch(label, hash_)
     assert re.fullmatch(name or f"web-{hash_}", rs["metadata"]["name"])

@@ -7,11 +7,12 @@ import json
 import pytest
 
 from podwire.agents.flannel.core.config import ConfigError, parse_network_config
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import format_ip
 
 
 def shape(document: str, profile: str = "modern") -> tuple[str, str, int]:
-    config = parse_network_config(document.encode(), "modern" if profile == "modern" else "2017")
+    config = parse_network_config(document.encode(), ERAS[profile].flannel)
     return format_ip(config.subnet_min), format_ip(config.subnet_max), config.subnet_len
 
 

@@ -20,6 +20,7 @@ from podwire.agents.flannel.core.lease import (
 from podwire.agents.flannel.core.leaser import Create, Reuse, SubnetLeaser
 from podwire.agents.flannel.core.subnetenv import SubnetEnv, docker_options, parse_previous_subnet
 from podwire.agents.flannel.core.view import ChangeKind, LeaseView
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.base.errors import ExhaustedError, WireError
 from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 
@@ -63,12 +64,17 @@ def test_written_values_have_flannels_exact_bytes() -> None:
         b'{"PublicIP":"192.168.64.3","PublicIPv6":null,"BackendType":"vxlan",'
         b'"BackendData":{"VNI":1,"VtepMAC":"c6:d2:32:6f:8f:44"}}'
     )
-    old = LeaseAttrs(parse_ip("192.168.64.3"), "vxlan", format_vxlan_data(1, MAC, "2017"))
-    assert format_value(old, "2017") == (
+    old = LeaseAttrs(
+        parse_ip("192.168.64.3"), "vxlan", format_vxlan_data(1, MAC, ERAS["2017"].flannel)
+    )
+    assert format_value(old, ERAS["2017"].flannel) == (
         b'{"PublicIP":"192.168.64.3","BackendType":"vxlan",'
         b'"BackendData":{"VtepMAC":"c6:d2:32:6f:8f:44"}}'
     )
-    assert format_value(LeaseAttrs(parse_ip("1.2.3.4")), "2017") == b'{"PublicIP":"1.2.3.4"}'
+    assert (
+        format_value(LeaseAttrs(parse_ip("1.2.3.4")), ERAS["2017"].flannel)
+        == b'{"PublicIP":"1.2.3.4"}'
+    )
 
 
 @pytest.mark.parametrize(

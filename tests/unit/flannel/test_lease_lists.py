@@ -9,6 +9,7 @@ from typing import Any
 from podwire.agents.flannel.core.lease import LeaseAttrs, format_value
 from podwire.agents.flannel.registry import LeaseRegistry
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.eras import ERAS
 
 
 def stored(subnet: str, public_ip: int, revision: int) -> SimpleNamespace:
@@ -24,7 +25,12 @@ async def test_a_second_list_has_what_has_changed_since_the_first() -> None:
 
     client: Any = SimpleNamespace(get=get)
     registry = LeaseRegistry(
-        client, "/net", profile="modern", ttl_s=60, clock=real_clock(), log=logging.getLogger()
+        client,
+        "/net",
+        behavior=ERAS["modern"].flannel,
+        ttl_s=60,
+        clock=real_clock(),
+        log=logging.getLogger(),
     )
     first, _ = await registry.leases()
     kvs[1:] = [stored("10.2.2.0", 9, 4)]

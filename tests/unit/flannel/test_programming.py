@@ -20,9 +20,7 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.operations import executed_lines
 
-NETWORK = parse_network_config(
-    b'{"Network": "10.2.0.0/16", "Backend": {"Type": "vxlan"}}', "modern"
-)
+NETWORK = parse_network_config(b'{"Network": "10.2.0.0/16", "Backend": {"Type": "vxlan"}}')
 OWN = Prefix.parse("10.2.0.0/24")
 
 
@@ -105,7 +103,7 @@ def test_a_node_more_costs_the_same_among_ten_times_as_many() -> None:
 @pytest.mark.parametrize(("kind", "back"), [("vxlan", False), ("host-gw", True)])
 def test_only_the_backend_of_plain_routes_puts_removed_ones_back(kind: str, back: bool) -> None:
     config = '{"Network": "10.2.0.0/16", "Backend": {"Type": "%s"}}' % kind  # noqa: UP031
-    node = Node(parse_network_config(config.encode(), "modern"))
+    node = Node(parse_network_config(config.encode()))
     node.programmer.program_changes(node.view, node.view.put(lease(3, 3, kind)))
     root = node.kernel.root
     route = next(each for each in root.routes() if each.gateway is not None)

@@ -114,12 +114,12 @@ def pod(**changes: Any) -> dict[str, Any]:
 
 
 def test_a_pod_in_2017() -> None:
-    text = describe(RELEASES["2017"], pod(), Related(events=()))
+    text = describe(RELEASES["1.5"], pod(), Related(events=()))
     assert text.expandtabs() == IN_2017
 
 
 def test_a_pod_in_2018_has_more_lines_and_other_words() -> None:
-    text = describe(RELEASES["2018"], pod(), Related(events=()))
+    text = describe(RELEASES["1.11"], pod(), Related(events=()))
     for line in (
         "Priority:           0\n",
         "PriorityClassName:  <none>\n",
@@ -140,6 +140,6 @@ def test_a_pod_that_is_being_deleted() -> None:
         "deletionTimestamp": "2017-04-06T14:30:00Z",
         "deletionGracePeriodSeconds": 30,
     }
-    text = describe(RELEASES["2017"], leaving, Related(events=())).expandtabs()
+    text = describe(RELEASES["1.5"], leaving, Related(events=())).expandtabs()
     assert "Terminating (expires Thu, 06 Apr 2017 14:30:00 +0000)\n" in text
     assert "Termination Grace Period:       30s\n" in text

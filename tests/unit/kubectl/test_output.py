@@ -57,11 +57,11 @@ def test_yaml_quotes_what_would_be_read_as_something_else() -> None:
         "none": None,
         "empty": {},
     }
-    assert to_yaml(obj, RELEASES["modern"]) == (
+    assert to_yaml(obj, RELEASES["1.37"]) == (
         'empty: {}\nlines: |\n  a\n  b\nlist:\n- "80"\n- "true"\n- "yes"\n- "1e10"\n- 25%\n'
         '- ""\n- \'a: b\'\n- x\nnone: null\ntime: "2018-08-21T14:47:48Z"\n'
     )
-    assert "time: 2018-08-21T14:47:48Z\n" in to_yaml(obj, RELEASES["2018"])
+    assert "time: 2018-08-21T14:47:48Z\n" in to_yaml(obj, RELEASES["1.11"])
 
 
 def test_json_is_indented_and_escapes_html() -> None:

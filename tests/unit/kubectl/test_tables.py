@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.kube.apimachinery.oldcolumns import short_duration
 from podwire.emulator.userland.shell.commands.kubectl.core import tables
 from podwire.emulator.userland.shell.commands.kubectl.core.release import RELEASES
@@ -37,7 +38,7 @@ def service(kind: str) -> dict[str, Any]:
 
 
 def printed(era: str, kind: str, *objects: dict[str, Any], **style: Any) -> str:
-    release = RELEASES[era]
+    release = RELEASES[ERAS[era].tools.kubectl]
     table = tables.old_table(release, kind, objects, NOW)
     return tables.TablePrinter(tables.Style(**style), release.min_width).print(table)
 
@@ -67,7 +68,7 @@ def test_labels_become_columns() -> None:
 
 
 def test_rows_that_come_later_keep_the_columns() -> None:
-    release = RELEASES["2018"]
+    release = RELEASES["1.11"]
     printer = tables.TablePrinter(tables.Style(), release.min_width)
     first = printer.print(tables.old_table(release, "Pod", [pod("a-long-name")], NOW))
     later = printer.print(tables.old_table(release, "Pod", [pod("short")], NOW))

@@ -65,10 +65,10 @@ def test_a_container_is_found_by_any_part_of_its_id_that_no_other_has() -> None:
 
 def test_names_have_a_hash_in_2017_and_the_attempt_later() -> None:
     arguments = ("c", {"a": 1}, "web-1", "default", "uid", 2, "run")
-    parts = docker_name(*arguments, "2017").split("_")
+    parts = docker_name(*arguments, hashed=True).split("_")
     assert (parts[0], parts[2:5], len(parts[5])) == ("k8s", ["web-1", "default", "uid"], 8)
     assert parts[1].startswith("c.")
-    assert docker_name(*arguments, "2018") == "k8s_c_web-1_default_uid_2"
+    assert docker_name(*arguments, hashed=False) == "k8s_c_web-1_default_uid_2"
 
 
 @pytest.mark.parametrize(

@@ -13,8 +13,9 @@ import pytest
 
 from podwire.agents.kubeproxy.core.model import Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
-from podwire.emulator.net.stack.netfilter import ERA_2017, run_iptables
+from podwire.emulator.net.stack.netfilter import LEGACY, run_iptables
 from tests.support.kubeproxy_node import (
     CLIENT,
     LOCAL_POD,
@@ -192,7 +193,9 @@ def test_udp_clients_of_a_gone_endpoint_are_balanced_anew(config: NodeConfig) ->
 
 
 def test_the_2017_profile_reaches_the_same_endpoints() -> None:
-    config = NodeConfig("node-a", NODE_IP, Prefix.parse("10.0.0.0/8"), profile="2017")
+    config = NodeConfig(
+        "node-a", NODE_IP, Prefix.parse("10.0.0.0/8"), behavior=ERAS["2017"].kube_proxy
+    )
     node = Node(BALANCED, endpoints=ONE, config=config)
     assert node.send(POD, "172.30.0.41", 80) == REMOTE
     assert node.send(CLIENT, "172.30.0.41", 80) == f"{REMOTE} masq"
@@ -224,8 +227,13 @@ KUBE-SEP-ACK5ZHRIFEXLTW3H  all  --  0.0.0.0/0            0.0.0.0/0            \
 def test_the_2017_tutorials_chains_are_listed_as_it_shows_them() -> None:
     key = Key("default", "frontend", "")
     frontend = ServicePort(key, "tcp", "10.3.0.252", 80, external_ips=("172.17.4.101",))
-    config = NodeConfig("172.17.4.201", "172.17.4.201", Prefix.parse("10.2.0.0/16"), profile="2017")
+    config = NodeConfig(
+        "172.17.4.201",
+        "172.17.4.201",
+        Prefix.parse("10.2.0.0/16"),
+        behavior=ERAS["2017"].kube_proxy,
+    )
     node = Node(frontend, endpoints={key: [Endpoint("10.2.59.13", 80)]}, config=config)
-    listed = run_iptables(node.netfilter, ["-t", "nat", "-nL"], style=ERA_2017).stdout
+    listed = run_iptables(node.netfilter, ["-t", "nat", "-nL"], style=LEGACY).stdout
     lines = [line.rstrip() for line in listed.splitlines() if "frontend" in line]
     assert lines == TUTORIAL.splitlines()

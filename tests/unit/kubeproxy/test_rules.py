@@ -12,11 +12,14 @@ from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
 from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Key, read_service, read_slices
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, Ruleset, missing_jumps
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
 
 GOLDEN = Path(__file__).parent / "golden"
 NODE = NodeConfig("node-a", "192.168.0.2", Prefix.parse("10.0.0.0/8"), random_fully=False)
-NODE_2017 = NodeConfig("172.17.4.101", "172.17.4.101", Prefix.parse("10.2.0.0/16"), profile="2017")
+NODE_2017 = NodeConfig(
+    "172.17.4.101", "172.17.4.101", Prefix.parse("10.2.0.0/16"), behavior=ERAS["2017"].kube_proxy
+)
 
 
 def service(name: str, cluster_ip: str, *, kind: str = "ClusterIP", port: int = 80,

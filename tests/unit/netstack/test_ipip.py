@@ -209,7 +209,7 @@ class TestNextHops:
             "\tnexthop via 172.17.4.202 dev eth0 weight 1 \n"
             "\tnexthop via 172.17.4.203 dev eth0 weight 1 \n"
         )
-        assert render_ip_route(routes, style="2017") == (
+        assert render_ip_route(routes, style="legacy") == (
             "10.96.0.0/12  proto bird \n"
             "\tnexthop via 172.17.4.202  dev eth0 weight 1\n"
             "\tnexthop via 172.17.4.203  dev eth0 weight 1\n"
@@ -219,7 +219,7 @@ class TestNextHops:
 def test_routes_are_printed_with_double_spaces_as_in_the_tutorial() -> None:
     net = CalicoSegment()
     net.pod(0, 2)
-    text = render_ip_route(net.kernels[0].root.routes(), style="2017")
+    text = render_ip_route(net.kernels[0].root.routes(), style="legacy")
     assert "192.168.0.64/26 via 172.17.4.202 dev tunl0  proto bird onlink \n" in text
     assert "blackhole 192.168.0.0/26  proto bird \n" in text
     assert "192.168.0.2 dev cali00000000002  scope link \n" in text

@@ -11,7 +11,7 @@ from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.netfilter import (
-    ERA_2017,
+    LEGACY,
     Netfilter,
     RestoreError,
     run_conntrack,
@@ -88,14 +88,14 @@ def fresh(rules: str = "") -> Netfilter:
 
 
 def test_iptables_output_matches_the_tutorial_of_2017() -> None:
-    listed = run_iptables(fresh(FRONTEND_2017), ["-t", "nat", "-nL"], style=ERA_2017).stdout
+    listed = run_iptables(fresh(FRONTEND_2017), ["-t", "nat", "-nL"], style=LEGACY).stdout
     lines = [line for line in listed.splitlines(keepends=True) if "frontend" in line]
     assert "".join(lines) == TUTORIAL_LINES
 
 
 def test_version_is_printed_as_in_the_chosen_style() -> None:
     assert run_iptables(fresh(), ["--version"]).stdout == "iptables v1.8.9 (nf_tables)\n"
-    assert run_iptables(fresh(), ["-V"], style=ERA_2017).stdout == "iptables v1.4.21\n"
+    assert run_iptables(fresh(), ["-V"], style=LEGACY).stdout == "iptables v1.4.21\n"
 
 
 def test_iptables_save_prints_the_given_time() -> None:

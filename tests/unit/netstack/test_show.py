@@ -35,7 +35,7 @@ KUBE_0 = (
 
 
 def test_ip_route_of_2017_prints_double_spaces() -> None:
-    assert render_ip_route(KUBE_0, style="2017") == (
+    assert render_ip_route(KUBE_0, style="legacy") == (
         "default via 10.10.64.1 dev eth0 \n"
         "10.10.64.0/20 dev eth0  proto kernel  scope link  src 10.10.68.222 \n"
         "192.168.126.64/26 via 10.10.95.205 dev tunl0  proto bird onlink \n"
@@ -70,7 +70,7 @@ def test_ip_addr_in_a_pod_as_the_tutorial_shows_it() -> None:
         AddrInfo(1, "lo", parse_ip("127.0.0.1"), 8, "host"),
         AddrInfo(3, "eth0", parse_ip("10.2.59.13"), 24),
     )
-    assert render_ip_addr((lo, eth0), addrs, style="2017") == (
+    assert render_ip_addr((lo, eth0), addrs, style="legacy") == (
         "1: lo: <LOOPBACK,UP,LOWER_UP> mtu 65536 qdisc noqueue state UNKNOWN group default"
         " qlen 1000\n"
         "    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00\n"

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from podwire.emulator.base.clock import Clock
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.userland.images.table import default_registry
 from podwire.emulator.userland.shell.commands.table import node_commands
 from podwire.emulator.userland.shell.context import Buffer, ShellContext
@@ -94,7 +95,7 @@ class Pod:
             clock=self.clock,
             rng=random.Random(1),
             style=style,
-            era=era,
+            tools=ERAS[era].tools,
         )
         return await run_command(context, argv), out.text, err.text
 

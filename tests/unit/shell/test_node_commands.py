@@ -16,6 +16,7 @@ import pytest
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.plugin import NodeCni
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.ip.fib import Route
@@ -57,7 +58,7 @@ class Node:
         ns.route_replace(Route(Prefix(0, 0), dev="eth0", gateway=gateway))
         (root / "run/flannel").mkdir(parents=True)
         (root / "run/flannel/subnet.env").write_text(SUBNET_ENV)
-        self.cni = NodeCni(self.kernel, root, era=era, rng=rng)
+        self.cni = NodeCni(self.kernel, root, behavior=ERAS[era].cni, rng=rng)
         for number in (1, 2):
             pod = self.kernel.netns_add(f"cni-p{number}")
             pod.link_set("lo", up=True)
@@ -85,7 +86,7 @@ class Node:
             clock=real_clock(),
             rng=random.Random(1),
             style=style,
-            era=self.era,
+            tools=ERAS[self.era].tools,
         )
         if interrupt_after_s:
             asyncio.get_running_loop().call_later(interrupt_after_s, context.interrupt.set)
@@ -359,7 +360,7 @@ def test_a_record_whose_writer_was_killed_is_no_sandbox(tmp_path: Path) -> None:
     (records / ".p1.tmp").touch()
     rng = random.Random(3)
     kernel = Kernel("w1", clock=lambda: 0.0, rng=rng)
-    cni = NodeCni(kernel, tmp_path, era="modern", rng=rng)
+    cni = NodeCni(kernel, tmp_path, rng=rng)
     assert cni.collect([]) == ()
 
 

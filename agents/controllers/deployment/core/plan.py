@@ -36,6 +36,8 @@ from podwire.emulator.kube.client.resource import DEPLOYMENTS, REPLICASETS
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.base.eras import HashStyle
+
     Object = dict[str, Any]
 
 REVISION = "deployment.kubernetes.io/revision"
@@ -62,7 +64,7 @@ class _View(NamedTuple):
     new: Object | None
     old: tuple[Object, ...]
     """Oldest first."""
-    era: str
+    hash_style: HashStyle
 
     @property
     def all(self) -> tuple[Object, ...]:
@@ -78,14 +80,14 @@ def plan_deployment(
     replicasets: Sequence[Object],
     pods: Mapping[str, Sequence[Object]],
     now: float,
-    era: str = "modern",
+    hash_style: HashStyle = "encoded",
 ) -> Plan:
     """The next step of a Deployment that owns ``replicasets``.
 
-    ``pods`` are the pods of each ReplicaSet by its uid (only Recreate looks at them).  ``era`` is
-    the time whose names new ReplicaSets get.
+    ``pods`` are the pods of each ReplicaSet by its uid (only Recreate looks at them).
+    ``hash_style`` is the form of ``pod-template-hash``.
     """
-    view = _look(deployment, replicasets, era)
+    view = _look(deployment, replicasets, hash_style)
     if is_deleting(deployment):
         return _finish(view, [], now)
     paused = bool(deployment["spec"].get("paused"))
@@ -105,14 +107,14 @@ def plan_deployment(
     return _finish(view, actions, now)
 
 
-def _look(deployment: Object, replicasets: Sequence[Object], era: str) -> _View:
+def _look(deployment: Object, replicasets: Sequence[Object], hash_style: HashStyle) -> _View:
     ordered = sorted(
         replicasets,
         key=lambda rs: (parse_time(rs["metadata"].get("creationTimestamp")), name_of(rs)),
     )
     wanted = normal(deployment["spec"]["template"])
     new = next((rs for rs in ordered if normal(rs["spec"]["template"]) == wanted), None)
-    return _View(deployment, new, tuple(rs for rs in ordered if rs is not new), era)
+    return _View(deployment, new, tuple(rs for rs in ordered if rs is not new), hash_style)
 
 
 def _finish(view: _View, actions: Sequence[Action], now: float) -> Plan:
@@ -227,7 +229,7 @@ def _clean_up(view: _View) -> list[Action]:
 
 def _create_new(view: _View, replicas: int) -> list[Action]:
     deployment = view.deployment
-    rs = new_replicaset(deployment, replicas, _next_revision(view), view.era)
+    rs = new_replicaset(deployment, replicas, _next_revision(view), view.hash_style)
     created: list[Action] = [Create(REPLICASETS, rs)]
     if replicas:
         message = f"Scaled up replica set {name_of(rs)} from 0 to {replicas}"
@@ -237,11 +239,13 @@ def _create_new(view: _View, replicas: int) -> list[Action]:
     return created
 
 
-def new_replicaset(deployment: Object, replicas: int, revision: int, era: str = "modern") -> Object:
+def new_replicaset(
+    deployment: Object, replicas: int, revision: int, hash_style: HashStyle = "encoded"
+) -> Object:
     """The ReplicaSet for the Deployment's template, named by its hash."""
     spec = deployment["spec"]
     collisions = (deployment.get("status") or {}).get("collisionCount")
-    hash_, suffix = template_hashes(spec["template"], collisions, era)
+    hash_, suffix = template_hashes(spec["template"], collisions, hash_style)
     template = copy.deepcopy(spec["template"])
     labels = template.setdefault("metadata", {}).setdefault("labels", {})
     labels[HASH_LABEL] = hash_

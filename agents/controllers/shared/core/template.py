@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping
 
+    from podwire.emulator.base.eras import HashStyle
     from podwire.emulator.kube.client.resource import Resource
 
     Object = dict[str, Any]
@@ -45,16 +46,16 @@ class TemplateHash(NamedTuple):
 
 
 def template_hashes(
-    template: Mapping[str, Any], collision_count: int | None = None, era: str = "modern"
+    template: Mapping[str, Any], collision_count: int | None = None, style: HashStyle = "encoded"
 ) -> TemplateHash:
     """The hash in the forms that it had over the years: until 2018, the label was a number."""
     canonical = _canonical(template, collision_count)
-    if era == "2017":
+    if style == "adler":
         number = str(zlib.adler32(canonical))
         return TemplateHash(number, number)
     number = str(fnv32a(canonical))
     name = safe_encode(number)
-    return TemplateHash(number if era == "2018" else name, name)
+    return TemplateHash(number if style == "number" else name, name)
 
 
 def template_hash(template: Mapping[str, Any], collision_count: int | None = None) -> str:

@@ -10,11 +10,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
 PAUSE_COMMAND: Final = ("/pause",)
-# The sandbox's image, by era.
-PAUSE_IMAGES: Final = {
-    "2017": "gcr.io/google_containers/pause-amd64:3.0",
-    "2018": "k8s.gcr.io/pause:3.1",
-}
 # The name of a sandbox's container.
 POD: Final = "POD"
 SHORT_ID: Final = 12
@@ -43,13 +38,21 @@ class DockerContainer(NamedTuple):
 
 
 def docker_name(
-    container: str, spec: Any, pod: str, namespace: str, uid: str, attempt: int, run: str, era: str
+    container: str,
+    spec: Any,
+    pod: str,
+    namespace: str,
+    uid: str,
+    attempt: int,
+    run: str,
+    *,
+    hashed: bool,
 ) -> str:
     """The kubelet's name for a container; ``run`` tells its runs apart.
 
-    Until 2017 it had a hash of the container's ``spec``, since then the number of the attempt.
+    A ``hashed`` name has a hash of the container's ``spec`` instead of the number of the attempt.
     """
-    if era != "2017":
+    if not hashed:
         return f"k8s_{container}_{pod}_{namespace}_{uid}_{attempt}"
     canonical = json.dumps(spec, sort_keys=True, separators=(",", ":")).encode()
     hash_, random = zlib.adler32(canonical), zlib.crc32(run.encode())

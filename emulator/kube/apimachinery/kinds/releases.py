@@ -30,23 +30,19 @@ if TYPE_CHECKING:
 _UID_NODE: Final = "080027f7d13f"
 # 100 ns steps from 1582-10-15, where version 1 of UUIDs begins, to 1970 (RFC 4122).
 _UUID_EPOCH: Final = 0x01B21DD213814000
-# Group and version → the kinds that it had.
-_OLD_VERSIONS: Final = {
-    "2017": {("extensions", "v1beta1"): (DEPLOYMENT, REPLICA_SET, DAEMON_SET, NETWORK_POLICY),
-             ("apps", "v1beta1"): (STATEFUL_SET,)},
-    "2018": {("extensions", "v1beta1"): (DEPLOYMENT, REPLICA_SET, DAEMON_SET, NETWORK_POLICY),
-             ("apps", "v1beta2"): (DEPLOYMENT, REPLICA_SET, DAEMON_SET, STATEFUL_SET),
-             ("apps", "v1beta1"): (DEPLOYMENT, STATEFUL_SET)},
-}  # fmt: skip
+_BETA_KINDS: Final = {
+    kind.kind: kind for kind in (DEPLOYMENT, REPLICA_SET, DAEMON_SET, STATEFUL_SET, NETWORK_POLICY)
+}
 
 
-def kinds_of(era: str, kinds: Iterable[ResourceType]) -> tuple[ResourceType, ...]:
-    """``kinds`` as an API server of this time has them, and the versions it had beside them."""
-    if era not in _OLD_VERSIONS:
-        return tuple(kinds)
+def kinds_of(
+    beta_versions: Iterable[tuple[str, Iterable[str]]], kinds: Iterable[ResourceType]
+) -> tuple[ResourceType, ...]:
+    """Return ``kinds`` as an old API server has them, plus those of its beta versions."""
     found = [_OLD_POD if kind is POD else kind for kind in kinds]
-    for (group, version), olds in _OLD_VERSIONS[era].items():
-        found += [_in_version(kind, group, version) for kind in olds]
+    for group_version, names in beta_versions:
+        group, version = group_version.split("/")
+        found += [_in_version(_BETA_KINDS[name], group, version) for name in names]
     return (*found, _OLD_INGRESS)
 
 

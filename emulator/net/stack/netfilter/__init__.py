@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from podwire.emulator.net.stack.netfilter.conntrack.command import run_conntrack
 from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection
-from podwire.emulator.net.stack.netfilter.iptables.listing import ERA_2017, MODERN, Style
+from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY, MODERN, Style
 from podwire.emulator.net.stack.netfilter.iptables.programs import (
     run_iptables,
     run_iptables_restore,
@@ -16,7 +16,7 @@ from podwire.emulator.net.stack.netfilter.result import CommandResult
 from podwire.emulator.net.stack.netfilter.sets.command import run_ipset
 
 __all__ = [
-    "ERA_2017",
+    "LEGACY",
     "MODERN",
     "CommandResult",
     "Connection",

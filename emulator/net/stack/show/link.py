@@ -57,7 +57,7 @@ def _address_line(link: LinkInfo, style: Style) -> str:
     if link.kind == "ipip":
         return f"    link/ipip {format_ip(link.local)} brd {format_ip(link.remote)}"
     text = f"    link/ether {format_mac(link.mac)} brd {_BROADCAST}"
-    if link.link_netnsid >= 0 and style == "modern":
+    if link.link_netnsid >= 0 and style == "current":
         text += f" link-netnsid {link.link_netnsid}"
     return text
 
@@ -105,12 +105,12 @@ def _ends(link: LinkInfo) -> str:
     return f"remote {remote} local {local} ttl {link.ttl or 'inherit'}"
 
 
-def render_ip_tunnel(links: Iterable[LinkInfo], *, style: Style = "modern") -> str:
+def render_ip_tunnel(links: Iterable[LinkInfo], *, style: Style = "current") -> str:
     """``ip tunnel show``; until 2016 the fallback device was ``ip/ip`` as the others."""
     lines = []
     for link in links:
         if link.kind == "ipip":
-            fallback = not link.local and not link.remote and style == "modern"
+            fallback = not link.local and not link.remote and style == "current"
             mode = "any/ip" if fallback else "ip/ip"
             lines.append(f"{link.name}: {mode} {_ends(link)} nopmtudisc\n")
     return "".join(lines)
@@ -139,7 +139,7 @@ def _statistics(link: LinkInfo) -> list[str]:
 def render_ip_link(
     links: Iterable[LinkInfo],
     *,
-    style: Style = "modern",
+    style: Style = "current",
     statistics: bool = False,
     details: bool = False,
     oneline: bool = False,
@@ -178,7 +178,7 @@ def render_ip_addr(
     links: Iterable[LinkInfo],
     addrs: Iterable[AddrInfo],
     *,
-    style: Style = "modern",
+    style: Style = "current",
     statistics: bool = False,
     inet_only: bool = False,
 ) -> str:

@@ -13,13 +13,13 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.ip.fib import NextHop, Route
     from podwire.emulator.net.stack.netns import NetNs
 
-    Style = Literal["modern", "2017"]
+    Style = Literal["current", "legacy"]
 
 
 def render_ip_route(
     routes: Iterable[Route],
     *,
-    style: Style = "modern",
+    style: Style = "current",
     dev: str = "",
     proto: str = "",
     show_table: bool = False,
@@ -36,7 +36,7 @@ def render_ip_route(
 def _line(route: Route, style: Style, hide_dev: bool, hide_proto: bool, show_table: bool) -> str:
     """One route: a line, and one more for each next hop of a multipath route."""
     # Until 2018 these fields were printed with a blank of their own in front.
-    pad = " " if style == "2017" else ""
+    pad = " " if style == "legacy" else ""
     text = "" if route.type is RouteType.UNICAST else f"{route.type} "
     text += _destination(route) + " "
     if route.gateway is not None:
@@ -57,10 +57,10 @@ def _line(route: Route, style: Style, hide_dev: bool, hide_proto: bool, show_tab
     if route.onlink:
         text += "onlink "
     # Kernels of that time (3.10) do not report it.
-    if route.linkdown and style == "modern":
+    if route.linkdown and style == "current":
         text += "linkdown "
     if route.mtu:
-        text += f" mtu {route.mtu}" if style == "2017" else f"mtu {route.mtu} "
+        text += f" mtu {route.mtu}" if style == "legacy" else f"mtu {route.mtu} "
     return text + "".join(_nexthop(hop, style) for hop in route.nexthops)
 
 
@@ -71,7 +71,7 @@ def _nexthop(hop: NextHop, style: Style) -> str:
         if is_set
     ]
     tail = [f"dev {hop.dev}", f"weight {hop.weight}", *flags]
-    if style == "2017":
+    if style == "legacy":
         via = f" via {format_ip(hop.gateway)} " if hop.gateway is not None else ""
         return f"\n\tnexthop{via} {' '.join(tail)}"
     via = f"via {format_ip(hop.gateway)} " if hop.gateway is not None else ""
@@ -95,7 +95,7 @@ _REFUSALS = {
 
 
 def render_route_get(
-    ns: NetNs, dst: int, *, src: int | None = None, oif: str = "", style: Style = "modern"
+    ns: NetNs, dst: int, *, src: int | None = None, oif: str = "", style: Style = "current"
 ) -> tuple[str, str]:
     """``ip route get DST [from SRC] [oif DEV]``: (output, error), one of them empty."""
     if src is not None and not ns.is_local(src):
@@ -105,7 +105,7 @@ def render_route_get(
         return "", "RTNETLINK answers: Network is unreachable"
     if route.type in _REFUSALS:
         return "", _REFUSALS[route.type]
-    pad = " " if style == "2017" else ""
+    pad = " " if style == "legacy" else ""
     text = "" if route.type is RouteType.UNICAST else f"{route.type} "
     text += f"{format_ip(dst)} "
     if src is not None:
@@ -117,7 +117,7 @@ def render_route_get(
         chosen = ns.preferred_source(route, dst)
         if chosen is not None:
             text += f"{pad}src {format_ip(chosen)} "
-    if style == "modern":
+    if style == "current":
         text += "uid 0 "
     cache = "    cache "
     if route.type is RouteType.LOCAL:

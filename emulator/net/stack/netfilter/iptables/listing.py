@@ -22,7 +22,7 @@ class Style(NamedTuple):
 
 
 MODERN: Final = Style("v1.8.9 (nf_tables)", True)
-ERA_2017: Final = Style("v1.4.21", False)
+LEGACY: Final = Style("v1.4.21", False)
 
 _COLUMNS: Final = "target     prot opt source               destination         "
 _COLUMNS_VERBOSE: Final = (

@@ -40,7 +40,7 @@ async def etcdctl(ctx: ShellContext, argv: list[str]) -> int:
     endpoint = options.get("endpoints") or options.get("endpoint")
     endpoint = endpoint or ctx.env.get("ETCDCTL_ENDPOINTS") or DEFAULT_ENDPOINT
     options["endpoints"] = endpoint
-    is_old = ctx.env.get("ETCDCTL_API", "3" if ctx.era == "modern" else "2") == "2"
+    is_old = ctx.env.get("ETCDCTL_API", ctx.tools.etcdctl_api) == "2"
     commands = _OLD if is_old else _NEW
     name = " ".join(words[:2]) if " ".join(words[:2]) in commands else "".join(words[:1])
     if name not in commands:

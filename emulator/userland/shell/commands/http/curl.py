@@ -139,7 +139,7 @@ def _print_error(ctx: ShellContext, options: Options, code: int, text: str) -> N
 
 def user_agent(ctx: ShellContext) -> str:
     """``curl/7.88.1``, or ``curl/7.29.0`` in old eras, as in tutorials of that time."""
-    return "curl/7.88.1" if ctx.era == "modern" else "curl/7.29.0"
+    return f"curl/{ctx.tools.curl}"
 
 
 async def _transfer(ctx: ShellContext, options: Options, transfer: Transfer) -> None:

@@ -48,7 +48,7 @@ class CommandError(UsageError):
 
 def style_of(ctx: ShellContext) -> Style:
     """The output format of the context's era."""
-    return "modern" if ctx.era == "modern" else "2017"
+    return "legacy" if ctx.tools.has_legacy_iproute else "current"
 
 
 def is_verb(verb: str, *names: str) -> bool:

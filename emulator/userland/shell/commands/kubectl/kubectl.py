@@ -69,7 +69,7 @@ async def run_kubectl(
     for option in WITHOUT_EFFECT:
         if host is not None and option in args.options:
             ctx.err(f"Warning: --{option} is not emulated by Podwire's built-in kubectl\n")
-    release = RELEASES[ctx.era]
+    release = RELEASES[ctx.tools.kubectl]
     for option in unused_flags(name[0], args, is_current=release.is_current):
         ctx.err(f"Warning: --{option} has no effect here in Podwire's built-in kubectl\n")
     session = Session(ctx, release, name[0], args, download=download, host=host)

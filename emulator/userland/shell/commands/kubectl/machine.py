@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.base.eras import Tools
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.userland.shell.context import ByteSink
 
@@ -44,7 +45,7 @@ class Machine(Protocol):
     def cwd(self) -> str: ...
 
     @property
-    def era(self) -> str: ...
+    def tools(self) -> Tools: ...
 
     @property
     def clock(self) -> Clock: ...

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.netfilter.iptables.listing import ERA_2017, MODERN
+from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY, MODERN
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.userland.shell.context import Command, ShellContext
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 def style_of(ctx: ShellContext) -> Style:
     """The output format of the context's era."""
-    return MODERN if ctx.era == "modern" else ERA_2017
+    return LEGACY if ctx.tools.has_legacy_iptables else MODERN
 
 
 def print_result(ctx: ShellContext, result: CommandResult) -> int:

@@ -9,6 +9,8 @@ from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import TabW
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.emulator.base.eras import KubectlVersion
+
 # The fields of version.Info as Go prints them, and their names in JSON.
 _INFO: Final = {
     "Major": "major",
@@ -24,26 +26,33 @@ _INFO: Final = {
 
 
 class Release(NamedTuple):
-    """What differs between releases, beside their tables and descriptions.
+    """The behaviors that differ between releases."""
 
-    ``min_width`` is that of a table's columns.  ``names_groups`` is False where messages say
-    ``deployment "web" created`` and not ``deployment.apps/web created``.
-    """
-
-    era: str
     version: Mapping[str, str]
+    # The minimum width of a table's columns.
     min_width: int = 10
+    # Not 1.5: ``deployment.apps/web created`` instead of ``deployment "web" created``.
     names_groups: bool = True
+    # 1.5 and 1.11 build their own tables, with the columns of this release.
+    old_columns: str = ""
+    # 1.5: ``describe`` has fewer fields, other labels, and aligns with tabs.
+    has_old_describe: bool = False
+    # 1.5 and 1.11: the pod conditions that ``describe`` shows.
+    pod_conditions: tuple[str, ...] = ()
+    # Not 1.5: ``delete`` waits until the object is gone.
+    waits_for_deletion: bool = True
+    # 1.5: ``cluster-info`` shows URLs below /api/v1/proxy.
+    has_proxy_prefix: bool = False
 
     @property
     def describe_columns(self) -> TabWriter:
-        """How descriptions are aligned: with tab characters in 2017."""
-        return TabWriter(0, 8, 1, tabs=True) if self.era == "2017" else TabWriter(0, 8, 2)
+        """The alignment of descriptions."""
+        return TabWriter(0, 8, 1, tabs=True) if self.has_old_describe else TabWriter(0, 8, 2)
 
     @property
     def is_current(self) -> bool:
-        """It prints the tables that the server makes."""
-        return self.era == "modern"
+        """Whether it prints the server's tables and today's messages."""
+        return not self.old_columns
 
     def done(self, kind: str, name: str, what: str) -> str:
         """``deployment.apps/web created``; ``kind`` is ``deployment.apps``."""
@@ -82,20 +91,24 @@ def _info(version: str, commit: str, built: str, go: str) -> dict[str, str]:
     return dict(zip(_INFO.values(), values, strict=True))
 
 
-RELEASES: Final[Mapping[str, Release]] = {
-    "2017": Release(
-        "2017",
+RELEASES: Final[Mapping[KubectlVersion, Release]] = {
+    "1.5": Release(
         _info("v1.5.4", "7243c69eb523aa4377bce883e7c0dd76b84709a1", "2017-03-07T23:53:09Z",
               "go1.7.4"),
         names_groups=False,
+        old_columns="1.5",
+        has_old_describe=True,
+        pod_conditions=("Initialized", "Ready", "PodScheduled"),
+        waits_for_deletion=False,
+        has_proxy_prefix=True,
     ),
-    "2018": Release(
-        "2018",
+    "1.11": Release(
         _info("v1.11.2", "bb9ffb1654d4a729bb4cec18ff088eacc153c239", "2018-08-07T23:17:28Z",
               "go1.10.3"),
+        old_columns="1.11",
+        pod_conditions=("Initialized", "Ready", "ContainersReady", "PodScheduled"),
     ),
-    "modern": Release(
-        "modern",
+    "1.37": Release(
         _info("v1.37.1", "f78e722310e50bcaca9276be22276d9e91d91308", "2026-09-23T17:10:04Z",
               "go1.26.8"),
         min_width=6,

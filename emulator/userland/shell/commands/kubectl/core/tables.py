@@ -92,12 +92,12 @@ def _text(value: Any) -> str:
 
 def has_old_table(release: Release, kind: str) -> bool:
     """Whether the release has columns of its own for a kind."""
-    return old_printer(kind, release.era) is not None
+    return old_printer(kind, release.old_columns) is not None
 
 
 def old_table(release: Release, kind: str, objects: Iterable[Object], now: float) -> Object:
     """The Table that an old kubectl makes of plain objects."""
-    printer = old_printer(kind, release.era)
+    printer = old_printer(kind, release.old_columns)
     assert printer is not None
     return table(printer, objects, now, {}, TableOptions())
 

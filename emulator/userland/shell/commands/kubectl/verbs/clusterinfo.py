@@ -28,7 +28,7 @@ async def cluster_info(kube: Session) -> int:
             name += f":{ports[0]['name']}"
         title = (metadata.get("labels") or {}).get("kubernetes.io/name") or metadata["name"]
         path = SERVICES.path(metadata["namespace"]) + f"/{name}/proxy"
-        if kube.release.era == "2017":
+        if kube.release.has_proxy_prefix:
             path = f"/api/v1/proxy/namespaces/{metadata['namespace']}/services/{metadata['name']}"
         kube.ctx.out(f"{title} is running at {server}{path}\n")
     kube.ctx.out(

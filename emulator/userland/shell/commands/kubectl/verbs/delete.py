@@ -52,8 +52,7 @@ async def delete(kube: Session) -> int:
         _say(kube, kind, namespace, name)
         uid = (obj.get("metadata") or {}).get("uid") or (obj.get("details") or {}).get("uid")
         deleted.append((path, uid or ""))
-    # kubectl 1.5 did not wait.
-    if args.on("wait", default=kube.release.era != "2017"):
+    if args.on("wait", default=kube.release.waits_for_deletion):
         await kube.ctx.stdout.drain()
         try:
             async with asyncio.timeout(limit_s or None):

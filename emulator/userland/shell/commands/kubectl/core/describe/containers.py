@@ -36,7 +36,7 @@ def describe_containers(
                 for word in container[words]:
                     for line in str(word).split("\n"):
                         lines.add(line, 3)
-        is_old = lines.release.era == "2017"
+        is_old = lines.release.has_old_describe
         if is_old:
             _resources(lines, container)
         if status is not None:
@@ -73,11 +73,11 @@ def _image(lines: Lines, container: Object, status: Object | None) -> None:
 
     more = "s" if len(ports) > 1 else ""
     own = listed("containerPort")
-    if own or lines.release.era != "2017":
+    if own or not lines.release.has_old_describe:
         lines.field(f"Port{more}", or_none(own), 2)
     else:
         lines.field("Port", "", 2)
-    if lines.release.era != "2017":
+    if not lines.release.has_old_describe:
         lines.field(f"Host Port{more}", or_none(listed("hostPort")), 2)
 
 
@@ -192,7 +192,7 @@ def describe_volumes(lines: Lines, spec: Object, indent: str = "") -> None:
     """The volumes of a pod or template."""
     volumes = spec.get("volumes")
     if not volumes:
-        if lines.release.era == "2017":
+        if lines.release.has_old_describe:
             lines.add(f"{indent}No volumes.")
         else:
             lines.add(f"{indent}Volumes:\t{NONE}")
@@ -200,7 +200,7 @@ def describe_volumes(lines: Lines, spec: Object, indent: str = "") -> None:
     lines.add(f"{indent}Volumes:")
     for volume in volumes:
         lines.add(f"{' ' if indent else ''}{volume['name']}:", 1)
-        for title, value in _volume(volume, is_old=lines.release.era == "2017"):
+        for title, value in _volume(volume, is_old=lines.release.has_old_describe):
             lines.field(title, value, 2)
 
 

@@ -44,7 +44,7 @@ def describe_node(lines: Lines, node: Object, related: Related) -> None:
     labels = metadata.get("labels") or {}
     roles = [key.removeprefix(_ROLE) for key in sorted(labels) if key.startswith(_ROLE)]
     roles += [labels["kubernetes.io/role"]] if labels.get("kubernetes.io/role") else []
-    lines.field("Roles" if lines.release.era != "2017" else "Role", ",".join(roles) or NONE)
+    lines.field("Roles" if not lines.release.has_old_describe else "Role", ",".join(roles) or NONE)
     lines.labels("Labels", labels)
     lines.annotations(node)
     lines.field("CreationTimestamp", date(metadata.get("creationTimestamp")))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.containers import (
@@ -24,21 +24,15 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 if TYPE_CHECKING:
     Object = dict[str, Any]
 
-# The conditions that pods had at that time.
-_CONDITIONS: Final = {
-    "2017": ("Initialized", "Ready", "PodScheduled"),
-    "2018": ("Initialized", "Ready", "ContainersReady", "PodScheduled"),
-}
-
 
 def describe_pod(lines: Lines, pod: Object, related: Related) -> None:
     """Everything that kubectl tells of a pod."""
     release = lines.release
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
-    is_2017 = release.era == "2017"
+    is_old = release.has_old_describe
     lines.field("Name", metadata["name"])
     lines.field("Namespace", metadata["namespace"])
-    if not is_2017 and spec.get("priority") is not None:
+    if not is_old and spec.get("priority") is not None:
         lines.field("Priority", spec["priority"])
         if not release.is_current:
             lines.field("PriorityClassName", or_none(spec.get("priorityClassName")))
@@ -50,11 +44,11 @@ def describe_pod(lines: Lines, pod: Object, related: Related) -> None:
     if node:
         lines.field("Node", f"{node}/{status.get('hostIP') or ''}")
     else:
-        lines.field("Node", "/" if is_2017 else NONE)
+        lines.field("Node", "/" if is_old else NONE)
     if status.get("startTime"):
         lines.field("Start Time", date(status["startTime"]))
     lines.labels("Labels", metadata.get("labels"))
-    if not is_2017:
+    if not is_old:
         lines.annotations(pod)
     _status(lines, pod, related)
     lines.field("IP", status.get("podIP") or "")
@@ -64,7 +58,7 @@ def describe_pod(lines: Lines, pod: Object, related: Related) -> None:
         for each in ips:
             lines.field("IP", each.get("ip"), 1)
     owner = controller(pod)
-    if is_2017:
+    if is_old:
         lines.field("Controllers", owner or NONE)
     elif owner:
         lines.field("Controlled By", owner)
@@ -74,10 +68,10 @@ def describe_pod(lines: Lines, pod: Object, related: Related) -> None:
     _conditions(lines, status)
     describe_volumes(lines, spec)
     lines.field("QoS Class", status.get("qosClass") or "BestEffort")
-    if not is_2017:
+    if not is_old:
         lines.labels("Node-Selectors", spec.get("nodeSelector"))
     tolerated = tolerations(lines, spec)
-    if is_2017:
+    if is_old:
         # The server added none by itself.
         tolerated = [each for each in tolerated if not each.startswith("node.kubernetes.io/")]
     lines.many("Tolerations", tolerated)
@@ -88,7 +82,7 @@ def _status(lines: Lines, pod: Object, related: Related) -> None:
     metadata, status = pod["metadata"], pod.get("status") or {}
     if metadata.get("deletionTimestamp") and status.get("phase") not in ("Failed", "Succeeded"):
         ends = metadata["deletionTimestamp"]
-        if lines.release.era == "2017":
+        if lines.release.has_old_describe:
             lines.field("Status", f"Terminating (expires {date(ends)})")
         else:
             lines.field("Status", f"Terminating (lasts {until(lines.release, ends, related.now)})")
@@ -103,12 +97,12 @@ def _status(lines: Lines, pod: Object, related: Related) -> None:
 
 def _conditions(lines: Lines, status: Object) -> None:
     conditions = items(status, "conditions")
-    if known := _CONDITIONS.get(lines.release.era):
+    if known := lines.release.pod_conditions:
         found = {each["type"]: each for each in conditions}
         conditions = [found[name] for name in known if name in found]
     if conditions:
         lines.add("Conditions:")
         lines.add("Type\tStatus", 1)
         for each in conditions:
-            gap = "" if lines.release.era == "2017" else " "
+            gap = "" if lines.release.has_old_describe else " "
             lines.add(f"{each['type']}{gap}\t{each['status']} ", 1)

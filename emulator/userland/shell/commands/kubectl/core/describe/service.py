@@ -49,7 +49,7 @@ def describe_service(lines: Lines, service: Object, related: Related) -> None:
     for port in spec.get("ports") or ():
         _port(lines, port, related)
     lines.field("Session Affinity", spec.get("sessionAffinity"))
-    if lines.release.era != "2017":
+    if not lines.release.has_old_describe:
         if spec.get("externalTrafficPolicy"):
             lines.field("External Traffic Policy", spec["externalTrafficPolicy"])
         if is_current and spec.get("internalTrafficPolicy"):
@@ -62,7 +62,7 @@ def describe_service(lines: Lines, service: Object, related: Related) -> None:
 def _port(lines: Lines, port: Object, related: Related) -> None:
     name, protocol = port.get("name") or "<unset>", port.get("protocol") or "TCP"
     lines.add(f"Port:\t{name}\t{port['port']}/{protocol}")
-    if lines.release.era != "2017":
+    if not lines.release.has_old_describe:
         lines.field("TargetPort", f"{port.get('targetPort')}/{protocol}")
     if port.get("nodePort"):
         lines.add(f"NodePort:\t{name}\t{port['nodePort']}/{protocol}")

@@ -136,7 +136,7 @@ def describe_events(lines: Lines, related: Related) -> None:
     if related.events is None:
         return
     if not related.events:
-        lines.add("No events." if release.era == "2017" else f"Events:\t{NONE}")
+        lines.add("No events." if release.has_old_describe else f"Events:\t{NONE}")
         return
     since = age if release.is_current else short_age
 
@@ -151,7 +151,7 @@ def describe_events(lines: Lines, related: Related) -> None:
         related.events, key=lambda event: parse_rfc3339(event.get("lastTimestamp")) or 0.0
     )
     lines.add("Events:")
-    if release.era == "2017":
+    if release.has_old_describe:
         _old_events(lines, events, related)
         return
     lines.columns("Type", "Reason", "Age", "From", "Message")

@@ -56,7 +56,7 @@ def describe_deployment(lines: Lines, deployment: Object, related: Related) -> N
     if rolling := strategy.get("rollingUpdate"):
         text = f"{rolling['maxUnavailable']} max unavailable, {rolling['maxSurge']} max surge"
         lines.field("RollingUpdateStrategy", text)
-    if lines.release.era != "2017":
+    if not lines.release.has_old_describe:
         describe_template(lines, spec["template"])
     conditions = items(status, "conditions")
     if conditions:
