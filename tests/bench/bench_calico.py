@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.clock import real_clock
@@ -204,11 +204,11 @@ async def new_blocks(cluster: Cluster) -> None:
             text for high in range(255, -1, -1) if (text := f"10.244.{high}.192/26") not in used
         ]
         for text in free[:CHANGES]:
-            block, look = Cidr.parse(text), ("ip", "route", "show", text)
+            block, look = read_cidr(text), ("ip", "route", "show", text)
             await asyncio.sleep(PAUSE_S)
             began = time.monotonic()
             waiting = asyncio.create_task(cluster.wait(watched, bool, look))
-            await ipam.assign_ip(origin, block.ip(0), "bench")
+            await ipam.assign_ip(origin, block.host(0), "bench")
             came += [at - began for at in await waiting]
             await asyncio.sleep(PAUSE_S)
             began = time.monotonic()

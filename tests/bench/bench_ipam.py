@@ -24,10 +24,11 @@ from podwire.agents.calico.ipam.assign import AssignRequest
 from podwire.agents.calico.ipam.core.order import block_order
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.net.addr import format_ip
 from podwire.etcd.client import EtcdClient
 from tests.support.etcd_servers import process_etcd
 
@@ -86,7 +87,7 @@ async def measure(hosts: int) -> None:
         await asyncio.gather(*(ipam.config() for ipam in ipams))
         await asyncio.gather(*(ipam.pools() for ipam in ipams))
         for number in range(hosts):
-            next(block_order(Cidr.parse("192.168.0.0/16"), 26, f"kube-{number}", now_ns=0))
+            next(block_order(read_cidr("192.168.0.0/16"), 26, f"kube-{number}", now_ns=0))
         got: list[str] = []
 
         def ask(number: int, round_: int) -> Callable[[], Awaitable[object]]:
@@ -96,7 +97,7 @@ async def measure(hosts: int) -> None:
                     handle=f"k8s-pod-network.{number}-{round_}",
                     secondary={"node": f"kube-{number}", "pod": f"pod-{round_}"},
                 )
-                got.extend(str(ip) for ip in (await ipams[number].auto_assign(request)).ips)
+                got.extend(format_ip(ip) for ip in (await ipams[number].auto_assign(request)).ips)
 
             return assign
 

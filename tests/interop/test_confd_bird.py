@@ -16,7 +16,7 @@ from podwire.agents.calico.confd.core.plan import make_plan
 from podwire.agents.calico.confd.core.render import render
 from podwire.agents.calico.confd.core.state import read_state
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import KVPair
 
 NODES = (("kube-0", "10.10.68.222/20"), ("kube-1", "10.10.95.205/20"))
@@ -127,7 +127,7 @@ async def test_bird_accepts_every_file(
             stored("IPPool", "pool", POOLS[pool]),
             *more,
         ],
-        {"kube-0": (Cidr.parse("192.168.145.64/26"),)},
+        {"kube-0": (read_cidr("192.168.145.64/26"),)},
     )
     plan = make_plan(state, "kube-0", bfd=bfd)
     assert plan is not None

@@ -12,9 +12,9 @@ from podwire.agents.calico.ipam.core.block import AllocationBlock, ReleaseOption
 from podwire.agents.calico.ipam.core.pools import Reservations
 from podwire.agents.calico.resources import gojson
 from podwire.agents.calico.resources.errors import UpdateConflictError
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 
-CIDR = Cidr.parse("10.0.0.0/28")
+CIDR = read_cidr("10.0.0.0/28")
 HANDLES = st.sampled_from([None, "h1", "h2", "h3"])
 SECONDARY = st.sampled_from([None, {}, {"pod": "a"}, {"pod": "b", "node": "n"}])
 ORDINALS = st.integers(0, CIDR.size - 1)
@@ -44,11 +44,11 @@ class BlockMachine(RuleBasedStateMachine):
     def auto_assign(
         self, count: int, handle: str | None, secondary: dict[str, str] | None, reserved: str
     ) -> None:
-        kept = Reservations([Cidr.parse(reserved)] if reserved else [])
-        free = [each for each in self.line if not kept.contains(CIDR.ip(each))]
+        kept = Reservations([read_cidr(reserved)] if reserved else [])
+        free = [each for each in self.line if not kept.contains(CIDR.host(each))]
         assert self.block.free_count(kept) == len(free)
         got = self.block.auto_assign(count, handle, secondary, kept)
-        assert [CIDR.ordinal(ip) for ip in got] == free[:count]
+        assert [self.block.ordinal(ip) for ip in got] == free[:count]
         for ordinal in free[:count]:
             self.line.remove(ordinal)
             self.held[ordinal] = (handle, secondary, self.block.sequence_number)
@@ -56,7 +56,7 @@ class BlockMachine(RuleBasedStateMachine):
 
     @rule(ordinal=ORDINALS, handle=HANDLES, secondary=SECONDARY)
     def assign(self, ordinal: int, handle: str | None, secondary: dict[str, str] | None) -> None:
-        done = self.block.assign(CIDR.ip(ordinal), handle, secondary)
+        done = self.block.assign(CIDR.host(ordinal), handle, secondary)
         assert done is (ordinal not in self.held)
         if done:
             self.line.remove(ordinal)
@@ -66,8 +66,8 @@ class BlockMachine(RuleBasedStateMachine):
     @rule(ordinals=st.lists(ORDINALS, min_size=1, max_size=6))
     def release(self, ordinals: list[int]) -> None:
         unique = list(dict.fromkeys(ordinals))
-        done = self.block.release([ReleaseOptions(CIDR.ip(each)) for each in ordinals])
-        assert [CIDR.ordinal(ip) for ip in done.unallocated] == [
+        done = self.block.release([ReleaseOptions(CIDR.host(each)) for each in ordinals])
+        assert [self.block.ordinal(ip) for ip in done.unallocated] == [
             each for each in unique if each not in self.held
         ]
         freed = [each for each in unique if each in self.held]
@@ -82,7 +82,7 @@ class BlockMachine(RuleBasedStateMachine):
     def release_exactly(self, ordinal: int, handle: str | None, off: int) -> None:
         known = self.held.get(ordinal)
         number = (known[2] if known else 0) + off
-        options = ReleaseOptions(CIDR.ip(ordinal), handle or "", number)
+        options = ReleaseOptions(CIDR.host(ordinal), handle or "", number)
         refused = off != 0 or (known is not None and handle is not None and handle != known[0])
         if refused:
             before = self.block.to_value()
@@ -99,7 +99,7 @@ class BlockMachine(RuleBasedStateMachine):
     @rule(handle=st.sampled_from(["h1", "h2", "h3"]))
     def release_by_handle(self, handle: str) -> None:
         mine = sorted(each for each, known in self.held.items() if known[0] == handle)
-        assert [CIDR.ordinal(ip) for ip in self.block.ips_by_handle(handle)] == mine
+        assert [self.block.ordinal(ip) for ip in self.block.ips_by_handle(handle)] == mine
         assert self.block.release_by_handle(handle) == len(mine)
         for each in mine:
             del self.held[each]
@@ -109,9 +109,9 @@ class BlockMachine(RuleBasedStateMachine):
     @invariant()
     def the_block_says_what_the_model_says(self) -> None:
         assert self.block.unallocated == self.line
-        assert {CIDR.ordinal(ip): (*who, number) for ip, who, number in self.block.held()} == (
-            self.held
-        )
+        assert {
+            self.block.ordinal(ip): (*who, number) for ip, who, number in self.block.held()
+        } == (self.held)
         assert self.block.is_empty() is (not self.held)
 
     @invariant()

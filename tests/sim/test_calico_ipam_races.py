@@ -34,11 +34,12 @@ from podwire.agents.calico.resources.kinds import (
     resource_key,
     to_stored,
 )
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Create, Datastore, EtcdDatastore, Query
 from podwire.emulator.base.clock import loop_clock
 from podwire.emulator.host.role import RoleEnv
+from podwire.emulator.net.addr import Addr, format_ip
 from podwire.emulator.net.sim.world import EPOCH_S, World, simulate
 from podwire.etcd.client import EtcdClient, EtcdError
 from podwire.etcd.server import EtcdConfig, run_etcd
@@ -118,7 +119,7 @@ def test_many_hosts_claim_one_pool(seed: int) -> None:
         hosts = [f"host-{number}" for number in range(32)]
         store = racing_store(world)
         seed_cluster(store, hosts, "10.0.0.0/24", 29)
-        got: list[Ip] = []
+        got: list[Addr] = []
 
         async def take(host: str) -> None:
             request = AssignRequest(host, 2, handle=f"h-{host}")
@@ -141,7 +142,7 @@ def test_more_hosts_than_blocks_borrow_without_a_double(seed: int) -> None:
         hosts = [f"host-{number}" for number in range(40)]
         store = racing_store(world)
         seed_cluster(store, hosts, "10.0.0.0/26", 29)
-        got: list[Ip] = []
+        got: list[Addr] = []
 
         async def take(host: str) -> None:
             got.extend((await Ipam(store, world.clock).auto_assign(AssignRequest(host, 2))).ips)
@@ -160,7 +161,7 @@ def test_one_host_asks_many_times_at_once_and_claims_no_block_too_many(seed: int
     async def main(world: World) -> None:
         store = racing_store(world)
         seed_cluster(store, ["kube-1"], "10.0.0.0/24", 28)
-        got: list[Ip] = []
+        got: list[Addr] = []
 
         async def take(number: int) -> None:
             request = AssignRequest("kube-1", handle=f"h{number}")
@@ -181,10 +182,10 @@ def test_one_block_claimed_by_all_has_one_owner(seed: int) -> None:
         hosts = [f"host-{number}" for number in range(16)]
         store = racing_store(world)
         seed_cluster(store, hosts, "10.0.0.0/24", 26)
-        cidr = Cidr.parse("10.0.0.0/26")
+        cidr = read_cidr("10.0.0.0/26")
 
         async def claim(number: int, host: str) -> None:
-            await Ipam(store, world.clock).assign_ip(host, cidr.ip(number), host)
+            await Ipam(store, world.clock).assign_ip(host, cidr.host(number), host)
 
         async with asyncio.TaskGroup() as group:
             for number, host in enumerate([*hosts, *hosts]):
@@ -209,7 +210,7 @@ def test_claims_and_releases_of_one_block_at_once_leave_one_story(seed: int) -> 
         rng = world.rng("storm")
 
         async def busy(host: str) -> None:
-            mine: list[Ip] = []
+            mine: list[Addr] = []
             for _ in range(12):
                 match rng.randrange(4):
                     case 0:
@@ -228,7 +229,7 @@ def test_claims_and_releases_of_one_block_at_once_leave_one_story(seed: int) -> 
                         mine.extend((await ipam.auto_assign(request)).ips)
             held.extend(mine)
 
-        held: list[Ip] = []
+        held: list[Addr] = []
         async with asyncio.TaskGroup() as group:
             for host in hosts:
                 group.create_task(busy(host))
@@ -250,7 +251,7 @@ def test_two_hosts_that_reclaim_one_empty_block_do_not_share_it(seed: int) -> No
         taken = (await ipam.auto_assign(AssignRequest("owner", 16))).ips
         await ipam.release_ips(*(ReleaseOptions(ip) for ip in taken))
         await asyncio.sleep(61)
-        got: dict[str, list[Ip]] = {}
+        got: dict[str, list[Addr]] = {}
 
         async def take(host: str) -> None:
             request = AssignRequest(host, 2, handle=host)
@@ -335,8 +336,8 @@ class StormNode:
             ips = (await ipam.auto_assign(request)).ips
             if ips:
                 self.storm.give(ips[0], container)
-                self.journal[container] = str(ips[0])
-                await resources.apply(self._endpoint(container, str(ips[0])))
+                self.journal[container] = format_ip(ips[0])
+                await resources.apply(self._endpoint(container, format_ip(ips[0])))
                 return
         except (EtcdError, DatastoreError):
             pass
@@ -371,15 +372,15 @@ class Storm:
     def __init__(self, world: World, count: int) -> None:
         self.world = world
         self.nodes = [StormNode(self, f"node-{number}") for number in range(count)]
-        self.held: dict[Ip, str] = {}
+        self.held: dict[Addr, str] = {}
 
-    def give(self, ip: Ip, container: str) -> None:
+    def give(self, ip: Addr, container: str) -> None:
         assert ip not in self.held, f"{ip} given to {container} while {self.held[ip]} has it"
         self.held[ip] = container
 
     def take_back(self, ip: str) -> None:
         if ip:
-            self.held.pop(Ip.parse(ip), None)
+            self.held.pop(read_ip(ip), None)
 
 
 async def _serve_etcd() -> None:

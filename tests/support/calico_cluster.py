@@ -10,7 +10,7 @@ from podwire.agents.calico.ipam.core.block import AllocationBlock, ReleaseOption
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.store.datastore import (
     Create,
     Delete,
@@ -20,6 +20,7 @@ from podwire.agents.calico.store.datastore import (
     Update,
 )
 from podwire.emulator.base.clock import Clock
+from podwire.emulator.net.addr import Addr, format_ip
 from podwire.etcd.client import EtcdClient
 from tests.support.calico_memory import MemoryDatastore
 from tests.support.etcd_servers import memory_etcd
@@ -68,15 +69,15 @@ class Cluster:
         await self.store.commit(Delete(resource_key(kind, name)))
 
     async def take(self, host: str, count: int = 1, **request: Any) -> Assignments:
-        pools = tuple(Cidr.parse(text) for text in request.pop("pools", ()))
+        pools = tuple(read_cidr(text) for text in request.pop("pools", ()))
         return await self.ipam.auto_assign(AssignRequest(host, count, pools=pools, **request))
 
     async def ips(self, host: str, count: int = 1, **request: Any) -> list[str]:
         """Take and give the addresses' texts."""
-        return [str(ip) for ip in (await self.take(host, count, **request)).ips]
+        return [format_ip(ip) for ip in (await self.take(host, count, **request)).ips]
 
-    async def free(self, *ips: str) -> Sequence[Ip]:
-        outcome = await self.ipam.release_ips(*(ReleaseOptions(Ip.parse(ip)) for ip in ips))
+    async def free(self, *ips: str) -> Sequence[Addr]:
+        outcome = await self.ipam.release_ips(*(ReleaseOptions(read_ip(ip)) for ip in ips))
         if outcome.failure is not None:
             raise outcome.failure
         return outcome.unallocated
@@ -86,12 +87,12 @@ class Cluster:
         found = (await self.store.read(Query(prefix, prefix=True))).results[0]
         return [kvp.key.removeprefix("/calico/ipam/v2/") for kvp in found]
 
-    async def held_by(self, handle: str) -> list[Ip]:
+    async def held_by(self, handle: str) -> list[Addr]:
         """The addresses of a handle."""
         return [ip for block in await self.ipam.blocks() for ip in block.ips_by_handle(handle)]
 
     async def block(self, cidr: str) -> AllocationBlock:
-        found = (await self.store.read(Query(block_key(Cidr.parse(cidr))))).one(0)
+        found = (await self.store.read(Query(block_key(read_cidr(cidr))))).one(0)
         assert found is not None, f"no block {cidr}"
         return AllocationBlock.from_value(found.value)
 

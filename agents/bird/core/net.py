@@ -8,16 +8,14 @@ routes cost a million slices and no parsing.
 from __future__ import annotations
 
 import enum
-import ipaddress
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import V6, Prefix, address_or_none, format_ip, pack_ip, unpack_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-
-    from podwire.emulator.net.addr import Prefix
 
 
 class Afi(enum.IntEnum):
@@ -46,16 +44,16 @@ class Net(NamedTuple):
     def parse(cls, text: str) -> Net:
         """Read ``a.b.c.d/len`` or ``x::y/len``; host bits are an error.  Raises UsageError."""
         try:
-            found = ipaddress.ip_network(text)
-        except ValueError as error:
+            return cls.of(Prefix.parse_any(text))
+        except UsageError as error:
             raise UsageError(f"{text!r} is not a network: {error}") from None
-        afi = Afi.IPV4 if found.version == 4 else Afi.IPV6
-        return cls(afi, int(found.network_address), found.prefixlen)
 
     @classmethod
     def of(cls, prefix: Prefix) -> Net:
-        """The same IPv4 prefix."""
-        return cls(Afi.IPV4, prefix.network, prefix.length)
+        """Convert a prefix of either family."""
+        if prefix.version == 4:
+            return cls(Afi.IPV4, prefix.network, prefix.length)
+        return cls(Afi.IPV6, prefix.network ^ V6, prefix.length)
 
     @classmethod
     def from_key(cls, afi: Afi, key: bytes) -> Net:
@@ -87,17 +85,15 @@ class Net(NamedTuple):
 
 def parse_address(text: str) -> bytes:
     """Return the 4 or 16 bytes of an address; UsageError for anything else."""
-    try:
-        return ipaddress.ip_address(text).packed
-    except ValueError:
-        raise UsageError(f"{text!r} is not an IPv4 or IPv6 address") from None
+    ip = address_or_none(text)
+    if ip is None:
+        raise UsageError(f"{text!r} is not an IPv4 or IPv6 address")
+    return pack_ip(ip)
 
 
 def format_address(address: bytes) -> str:
-    """The text of 4 or 16 bytes (of 32 the global one, RFC 2545)."""
-    if len(address) == 4:
-        return ".".join(map(str, address))
-    return str(ipaddress.IPv6Address(address[:16]))
+    """Format 4 or 16 bytes; of 32 bytes, the global address (RFC 2545)."""
+    return format_ip(unpack_ip(address[:16]))
 
 
 # What follows a length octet of 0..128 bits: octets of the address.

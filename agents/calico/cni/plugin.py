@@ -38,12 +38,12 @@ from podwire.agents.calico.resources.errors import (
     UpdateConflictError,
 )
 from podwire.agents.calico.resources.kinds import endpoint_name, name_of, resource_key, spec_of
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.store.datastore import Query
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.kube.client.meta import pod_address_of
-from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.addr import Addr, Prefix, format_ip, format_mac
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ _ANNOTATION: Final = "cni.projectcalico.org/"
 class CalicoResult:
     """The result of ADD."""
 
-    address: Ip
+    address: Addr
     interface: str
     mac: str
     container_id: str
@@ -78,7 +78,7 @@ class CalicoResult:
     @property
     def ip(self) -> str:
         """The pod's address as text."""
-        return str(self.address)
+        return format_ip(self.address)
 
     @property
     def annotations(self) -> dict[str, str]:
@@ -212,7 +212,7 @@ class CalicoCni:
                 netns,
                 IFNAME,
                 interface,
-                address.value,
+                address,
                 mtu=conf.mtu,
                 mac=request.mac,
             )
@@ -239,7 +239,7 @@ class CalicoCni:
         pod: PodLike,
         request: PodRequest,
         namespace_labels: dict[str, str],
-    ) -> Ip:
+    ) -> Addr:
         if request.without_ipam:
             return request.addresses[0]
         handle = handle_id(conf.network, container_id)
@@ -254,7 +254,7 @@ class CalicoCni:
                 await self._release_previous(pod)
                 await self._ipam.assign_ip(node, request.addresses[0], handle, secondary)
                 return request.addresses[0]
-            pools: tuple[Cidr, ...] = ()
+            pools: tuple[Prefix, ...] = ()
             if request.pools:
                 pools = resolve_pools(request.pools, await self._ipam.pools())
             former = pod_address_of(pod.obj)
@@ -265,7 +265,7 @@ class CalicoCni:
                     secondary=secondary,
                     pools=pools,
                     namespace_labels=namespace_labels,
-                    preferred=None if former is None else Ip(4, former),
+                    preferred=former,
                 )
             )
         shortfall = got.shortfall()
@@ -280,8 +280,8 @@ class CalicoCni:
             endpoint = await self._resources.get("WorkloadEndpoint", name, pod.namespace)
         except DoesNotExistError:
             return
-        held = [Cidr.parse(text) for text in spec_of(endpoint).get("ipNetworks") or ()]
-        await self._ipam.release_ips(*(ReleaseOptions(cidr.ip(0)) for cidr in held))
+        held = [read_cidr(text) for text in spec_of(endpoint).get("ipNetworks") or ()]
+        await self._ipam.release_ips(*(ReleaseOptions(cidr.host(0)) for cidr in held))
 
     @contextlib.asynccontextmanager
     async def _ipam_lock(self) -> AsyncIterator[None]:
@@ -431,7 +431,7 @@ class CalicoCni:
             raise CniError(f"{self._path(container_id)}: {error}; remove the file") from None
         stored = document.get("result")
         result = (
-            CalicoResult(Ip.parse(stored["ip"]), stored["interface"], stored["mac"], container_id)
+            CalicoResult(read_ip(stored["ip"]), stored["interface"], stored["mac"], container_id)
             if stored
             else None
         )

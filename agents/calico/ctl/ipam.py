@@ -19,9 +19,10 @@ from podwire.agents.calico.resources.errors import (
     DoesNotExistError,
     UpdateConflictError,
 )
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.store.datastore import Delete, Query
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Addr, format_ip
 
 if TYPE_CHECKING:
     import argparse
@@ -93,8 +94,8 @@ class IpamCommands:
         if outcome.failure is not None:
             raise DatastoreError(f"error: {outcome.failure}")
         if outcome.unallocated:
-            raise DatastoreError(f"IP address {ip} is not assigned")
-        self._console.out(f"Successfully released IP address {ip}\n")
+            raise DatastoreError(f"IP address {format_ip(ip)} is not assigned")
+        self._console.out(f"Successfully released IP address {format_ip(ip)}\n")
         return 0
 
     async def _release_from_reports(self, names: list[str], *, force: bool) -> int:
@@ -178,9 +179,9 @@ class IpamCommands:
         return 0
 
 
-def _address(text: str) -> Ip:
+def _address(text: str) -> Addr:
     try:
-        return Ip.parse(text)
+        return read_ip(text)
     except UsageError:
         raise UsageError(f"Error executing command: invalid IP address specified: {text}") from None
 

@@ -44,9 +44,9 @@ from podwire.agents.calico.store.datastore import Create, Delete, KVPair, Query,
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.agents.calico.resources.net import Cidr
     from podwire.agents.calico.store.datastore import Datastore, Write
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.net.addr import Prefix
 
 # Update conflicts after which a request gives up (libcalico-go's datastoreRetries).
 RETRIES: Final = 100
@@ -75,7 +75,7 @@ class Affinities:
         found = (await self._datastore.read(Query(prefix, prefix=True))).results[0]
         return read_affinities(found)
 
-    async def claim_pending(self, host: str, cidr: Cidr) -> Affinity | None:
+    async def claim_pending(self, host: str, cidr: Prefix) -> Affinity | None:
         """Create a pending affinity; returns None if the host has one for this block already."""
         key, value = affinity_key(host, cidr), affinity_value(PENDING)
         try:
@@ -94,7 +94,7 @@ class Affinities:
     async def release(
         self,
         host: str,
-        cidr: Cidr,
+        cidr: Prefix,
         *,
         must_be_empty: bool,
         sequence_number: int | None = None,
@@ -114,7 +114,7 @@ class Affinities:
         raise IpamError(MAX_RETRIES_TEXT)
 
     async def _release_once(
-        self, host: str, cidr: Cidr, must_be_empty: bool, sequence_number: int | None
+        self, host: str, cidr: Prefix, must_be_empty: bool, sequence_number: int | None
     ) -> bool:
         affinity, kvp = await self._read(host, cidr)
         if affinity is None:
@@ -161,7 +161,7 @@ class Affinities:
         if now is not None and kvp is None:
             await self.drop_stale(now)
 
-    async def release_pool(self, pool: Cidr) -> None:
+    async def release_pool(self, pool: Prefix) -> None:
         """Release all blocks within a pool, of all hosts."""
         for _ in range(RETRIES):
             found = (await self._datastore.read(Query(HOST_PREFIX, prefix=True))).results[0]
@@ -200,7 +200,7 @@ class Affinities:
         except AlreadyExistsError:
             return
 
-    async def _read(self, host: str, cidr: Cidr) -> tuple[Affinity | None, KVPair | None]:
+    async def _read(self, host: str, cidr: Prefix) -> tuple[Affinity | None, KVPair | None]:
         snapshot = await self._datastore.read(
             Query(affinity_key(host, cidr)), Query(block_key(cidr))
         )

@@ -57,12 +57,12 @@ from podwire.agents.calico.resources.errors import AlreadyExistsError, DoesNotEx
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
 from podwire.agents.calico.store.datastore import MAX_TXN_OPS, Check, KVPair, Query, Unchanged
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
+from podwire.emulator.net.addr import Addr, Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
     from podwire.agents.calico.ipam.affinity import Affinities
-    from podwire.agents.calico.resources.net import Cidr, Ip
     from podwire.agents.calico.store.datastore import Datastore, Write
     from podwire.emulator.base.clock import Clock
 
@@ -84,12 +84,12 @@ class AssignRequest:
     count: int = 1
     handle: str | None = None
     secondary: Mapping[str, str] | None = None
-    pools: tuple[Cidr, ...] = ()
+    pools: tuple[Prefix, ...] = ()
     use: str = "Workload"
     namespace_labels: Mapping[str, str] | None = None
     max_blocks: int = 0
     version: int = 4
-    preferred: Ip | None = None
+    preferred: Addr | None = None
 
 
 class CachedBlock(NamedTuple):
@@ -114,7 +114,7 @@ class Assigner:
         self._affinities = affinities
         self._clock = clock
         # The blocks that each host owned last: read together with its affinities, not after them.
-        self._seen: dict[tuple[str, int], tuple[Cidr, ...]] = {}
+        self._seen: dict[tuple[str, int], tuple[Prefix, ...]] = {}
         # The block of each host's last assignment.
         self._cached: dict[tuple[str, int], CachedBlock] = {}
 
@@ -130,7 +130,7 @@ class Assigner:
     async def assign_ip(
         self,
         host: str,
-        ip: Ip,
+        ip: Addr,
         handle: str | None = None,
         secondary: Mapping[str, str] | None = None,
     ) -> None:
@@ -154,13 +154,13 @@ class Assigner:
             if strict and block.affinity != affinity_name(host):
                 raise IpamError("Block host affinity does not match")
             if not block.assign(ip, handle, dict(secondary) if secondary is not None else None):
-                raise AlreadyExistsError(str(ip), "Address already assigned in block")
+                raise AlreadyExistsError(format_ip(ip), "Address already assigned in block")
             if await self.commit(candidate, 1, handle, known):
                 return
         raise IpamError(MAX_RETRIES_TEXT)
 
     async def _block_for(
-        self, host: str, cidr: Cidr, handle: str | None
+        self, host: str, cidr: Prefix, handle: str | None
     ) -> tuple[Candidate | None, Handle | None]:
         """The block of an address; if there is none, claim it and return None: read again."""
         snapshot = await self._datastore.read(
@@ -231,7 +231,7 @@ class Assigner:
         """Remove and return the block of a host's last assignment."""
         return self._cached.pop((request.host, request.version), None)
 
-    def invalidate(self, cidr: Cidr) -> None:
+    def invalidate(self, cidr: Prefix) -> None:
         """Drop a block from the cache: an address of it was released."""
         for key, cached in list(self._cached.items()):
             if cached.block.cidr == cidr:
@@ -276,17 +276,17 @@ class Assigner:
             ),
         )
 
-    async def existing_blocks(self, version: int) -> dict[Cidr, KVPair]:
+    async def existing_blocks(self, version: int) -> dict[Prefix, KVPair]:
         """All blocks of one family."""
         query = Query(block_prefix(version), prefix=True)
         return _by_cidr((await self._datastore.read(query)).results[0])
 
-    async def some_blocks(self, cidrs: Iterable[Cidr]) -> dict[Cidr, KVPair]:
+    async def some_blocks(self, cidrs: Iterable[Prefix]) -> dict[Prefix, KVPair]:
         """Read some blocks; those that do not exist are left out."""
         snapshot = await self._datastore.read(*(Query(block_key(cidr)) for cidr in cidrs))
         return _by_cidr(kvp for found in snapshot.results for kvp in found)
 
-    def order(self, pools: Iterable[Pool], host: str) -> Iterator[Cidr]:
+    def order(self, pools: Iterable[Pool], host: str) -> Iterator[Prefix]:
         """All blocks of some pools, in the order in which the host tries them."""
         now_ns = self._affinities.now_ns()
         for pool in pools:
@@ -297,7 +297,7 @@ class Assigner:
         claimed = parse_rfc3339(claim_time) if claim_time else None
         return float("inf") if claimed is None else self._clock.time() - claimed
 
-    async def reclaim(self, host: str, cidr: Cidr, sequence_number: int) -> bool:
+    async def reclaim(self, host: str, cidr: Prefix, sequence_number: int) -> bool:
         """Release another host's empty block; returns False if it has changed meanwhile."""
         try:
             await self._affinities.release(
@@ -358,7 +358,7 @@ class _AutoAssign:
         self._assigner.cache_block(request, view, Candidate(block, cached.kvp), revision)
         return True
 
-    def _add(self, ips: list[Ip], cidr: Cidr) -> None:
+    def _add(self, ips: list[Addr], cidr: Prefix) -> None:
         self._result.ips.extend(ips)
         self._result.blocks.extend([cidr] * len(ips))
 
@@ -437,7 +437,7 @@ class _AutoAssign:
     async def _claim(self, pools: tuple[Pool, ...], view: View) -> bool:
         """Claim another block and assign from it; returns False if there is none."""
         assigner, host = self._assigner, self._request.host
-        first: list[Cidr] = []
+        first: list[Prefix] = []
         for cidr in assigner.order(pools, host):
             first.append(cidr)
             if len(first) == FIRST_BLOCKS:
@@ -457,7 +457,7 @@ class _AutoAssign:
                 return True
         return False
 
-    async def _claim_one(self, cidr: Cidr, view: View) -> None:
+    async def _claim_one(self, cidr: Prefix, view: View) -> None:
         """Claim a block and assign from it; after a conflict, the next step reads again."""
         affinity = await self._affinities.claim_pending(self._request.host, cidr)
         if affinity is not None:
@@ -489,5 +489,5 @@ def _config(found: tuple[KVPair, ...]) -> IpamConfig:
     return IpamConfig.from_value(found[0].value) if found else IpamConfig()
 
 
-def _by_cidr(found: Iterable[KVPair]) -> dict[Cidr, KVPair]:
+def _by_cidr(found: Iterable[KVPair]) -> dict[Prefix, KVPair]:
     return {cidr: kvp for kvp in found if (cidr := block_of_key(kvp.key)) is not None}

@@ -23,8 +23,9 @@ from podwire.agents.calico.ipam.core.pools import Pool, pool_of, read_pools
 from podwire.agents.calico.ipam.release import ReleaseOutcome, Releaser
 from podwire.agents.calico.resources.errors import DoesNotExistError
 from podwire.agents.calico.resources.kinds import resource_prefix
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import Create, KVPair, Query, Update
+from podwire.emulator.net.addr import Addr, Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -41,7 +42,7 @@ if TYPE_CHECKING:
 class BlockUtilization:
     """How full a block is."""
 
-    cidr: Cidr
+    cidr: Prefix
     capacity: int
     available: int
 
@@ -51,7 +52,7 @@ class PoolUtilization:
     """A pool and its blocks; the last of all is named "orphaned allocation blocks"."""
 
     name: str
-    cidr: Cidr
+    cidr: Prefix
     blocks: tuple[BlockUtilization, ...]
 
 
@@ -77,7 +78,7 @@ class Ipam:
     async def assign_ip(
         self,
         host: str,
-        ip: Ip,
+        ip: Addr,
         handle: str | None = None,
         secondary: Mapping[str, str] | None = None,
     ) -> None:
@@ -105,7 +106,7 @@ class Ipam:
         except (ClaimConflictError, DoesNotExistError):
             return
 
-    async def release_pool_affinities(self, pool: Cidr) -> None:
+    async def release_pool_affinities(self, pool: Prefix) -> None:
         """See ``Affinities.release_pool``."""
         await self._affinities.release_pool(pool)
 
@@ -124,18 +125,18 @@ class Ipam:
         query = Query(resource_prefix("IPPool"), prefix=True)
         return read_pools((await self._datastore.read(query)).results[0])
 
-    async def assignment(self, ip: Ip) -> Attribute:
+    async def assignment(self, ip: Addr) -> Attribute:
         """The attributes of an assigned address; DoesNotExistError if it is not assigned."""
         pool = pool_of(await self.pools(), ip)
         if pool is None or pool.disabled:
-            raise DoesNotExistError(str(ip), "No valid IPPool")
+            raise DoesNotExistError(format_ip(ip), "No valid IPPool")
         key = block_key(block_of(ip, pool.block_size))
         found = (await self._datastore.read(Query(key))).one(0)
         if found is None:
             raise DoesNotExistError(key)
         holder = AllocationBlock.from_value(found.value).holder(ip)
         if holder is None:
-            raise DoesNotExistError(str(ip), "IP is unassigned")
+            raise DoesNotExistError(format_ip(ip), "IP is unassigned")
         return holder
 
     async def blocks(self) -> tuple[AllocationBlock, ...]:
@@ -162,7 +163,7 @@ class Ipam:
             (blocks[home.name] if home else orphans).append(use)
         found = [PoolUtilization(pool.name, pool.cidr, tuple(blocks[pool.name])) for pool in pools]
         if not wanted:
-            everything = Cidr.parse("0.0.0.0/0")
+            everything = read_cidr("0.0.0.0/0")
             found.append(PoolUtilization("orphaned allocation blocks", everything, tuple(orphans)))
         return tuple(found)
 

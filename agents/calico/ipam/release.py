@@ -32,7 +32,7 @@ from podwire.agents.calico.resources.errors import (
     UpdateConflictError,
 )
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import MAX_TXN_OPS, Delete, Query, Update
 
 if TYPE_CHECKING:
@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.ipam.affinity import Affinities
     from podwire.agents.calico.ipam.core.pools import Pool
-    from podwire.agents.calico.resources.net import Ip
     from podwire.agents.calico.store.datastore import Datastore, KVPair, Write
+    from podwire.emulator.net.addr import Addr, Prefix
 
 # Handles that are updated in one transaction with their block: etcd's limit, less the block.
 HANDLES_AT_ONCE: Final = MAX_TXN_OPS - 1
@@ -54,7 +54,7 @@ class ReleaseOutcome:
     ``failure`` is the first error; the addresses of its block were not released.
     """
 
-    unallocated: tuple[Ip, ...]
+    unallocated: tuple[Addr, ...]
     released: tuple[ReleaseOptions, ...]
     failure: DatastoreError | None = None
 
@@ -63,7 +63,7 @@ class Releaser:
     """Releases addresses in one datastore."""
 
     def __init__(
-        self, datastore: Datastore, affinities: Affinities, on_release: Callable[[Cidr], None]
+        self, datastore: Datastore, affinities: Affinities, on_release: Callable[[Prefix], None]
     ) -> None:
         """``on_release`` is called with every block of which an address was released."""
         self._datastore = datastore
@@ -74,10 +74,10 @@ class Releaser:
         """Release addresses, block by block; an error in one block does not stop the others."""
         query = Query(resource_prefix("IPPool"), prefix=True)
         pools = read_pools((await self._datastore.read(query)).results[0])
-        unallocated: list[Ip] = []
+        unallocated: list[Addr] = []
         released: list[ReleaseOptions] = []
         failure: DatastoreError | None = None
-        by_block: dict[Cidr, list[ReleaseOptions]] = {}
+        by_block: dict[Prefix, list[ReleaseOptions]] = {}
         outside: list[ReleaseOptions] = []
         for each in options:
             pool = pool_of(pools, each.address)
@@ -97,16 +97,16 @@ class Releaser:
         return ReleaseOutcome(tuple(unallocated), tuple(released), failure)
 
     async def _find_blocks(
-        self, outside: Sequence[ReleaseOptions], by_block: dict[Cidr, list[ReleaseOptions]]
-    ) -> list[Ip]:
+        self, outside: Sequence[ReleaseOptions], by_block: dict[Prefix, list[ReleaseOptions]]
+    ) -> list[Addr]:
         """Find the blocks of addresses whose pool is deleted; return addresses without a block."""
         found = await self._datastore.read(
             *(Query(block_prefix(version), prefix=True) for version in (4, 6))
         )
         blocks = [block_of_key(kvp.key) for kvps in found.results for kvp in kvps]
-        nowhere: list[Ip] = []
+        nowhere: list[Addr] = []
         for each in outside:
-            cidr = next((one for one in blocks if one and one.contains(each.address)), None)
+            cidr = next((one for one in blocks if one and each.address in one), None)
             if cidr is None:
                 nowhere.append(each.address)
             else:
@@ -114,9 +114,9 @@ class Releaser:
         return nowhere
 
     async def _release_from(
-        self, cidr: Cidr, group: Sequence[ReleaseOptions], pools: Sequence[Pool]
-    ) -> tuple[Ip, ...]:
-        unallocated: tuple[Ip, ...] = ()
+        self, cidr: Prefix, group: Sequence[ReleaseOptions], pools: Sequence[Pool]
+    ) -> tuple[Addr, ...]:
+        unallocated: tuple[Addr, ...] = ()
 
         def release(block: AllocationBlock) -> dict[str, int]:
             nonlocal unallocated
@@ -147,7 +147,7 @@ class Releaser:
                 freed[text] = block.release_by_handle(handle)
                 return {handle: freed[text]}
 
-            await self._change(Cidr.parse(text), release, pools, known)
+            await self._change(read_cidr(text), release, pools, known)
         if freed != known.blocks:
             await self._drop_overcount(handle)
 
@@ -157,7 +157,7 @@ class Releaser:
             found = (await self._datastore.read(Query(handle_key(handle)))).one(0)
             if found is None:
                 return
-            keys = [block_key(Cidr.parse(text)) for text in Handle.read(found).blocks]
+            keys = [block_key(read_cidr(text)) for text in Handle.read(found).blocks]
             blocks = await self._datastore.read(*(Query(key) for key in keys))
             if any(
                 AllocationBlock.from_value(kvp.value).ips_by_handle(handle)
@@ -173,7 +173,7 @@ class Releaser:
 
     async def _change(
         self,
-        cidr: Cidr,
+        cidr: Prefix,
         release: Callable[[AllocationBlock], dict[str, int]],
         pools: Sequence[Pool],
         known: Handle | None = None,
@@ -207,7 +207,7 @@ class Releaser:
             return True
         raise IpamError(MAX_RETRIES_TEXT)
 
-    async def _decrement_handle(self, handle: str, cidr: Cidr, count: int) -> None:
+    async def _decrement_handle(self, handle: str, cidr: Prefix, count: int) -> None:
         """Update a handle that did not fit into its block's transaction."""
         for _ in range(RETRIES):
             writes = await self._handle_writes({handle: count}, cidr, None)
@@ -220,7 +220,7 @@ class Releaser:
         raise IpamError(MAX_RETRIES_TEXT)
 
     async def _handle_writes(
-        self, freed: dict[str, int], cidr: Cidr, known: Handle | None
+        self, freed: dict[str, int], cidr: Prefix, known: Handle | None
     ) -> list[Write]:
         handles = [handle for handle, count in freed.items() if handle and count]
         unread = [each for each in handles if known is None or each != known.handle_id]

@@ -23,7 +23,7 @@ from podwire.agents.calico.resources.kinds import (
     new_resource,
     spec_of,
 )
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ async def _ensure_pool(facts: NodeFacts, resources: ResourceClient) -> None:
 
 async def _ensure_node(facts: NodeFacts, resources: ResourceClient) -> Resource:
     address = facts.ipv4.partition("/")[0]
-    Cidr.parse(facts.ipv4)
+    read_cidr(facts.ipv4)
     for other in await resources.list("Node"):
         theirs = (spec_of(other).get("bgp") or {}).get("ipv4Address", "")
         if name_of(other) != facts.name and theirs.partition("/")[0] == address:

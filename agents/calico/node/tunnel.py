@@ -19,9 +19,10 @@ from podwire.agents.calico.resources.errors import (
     UpdateConflictError,
 )
 from podwire.agents.calico.resources.kinds import labels_of, resource_key, resource_prefix
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.store.mirror import Mirror
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from podwire.agents.calico.ipam.core.pools import Pool
     from podwire.agents.calico.ipam.ipam import Ipam
     from podwire.agents.calico.resources.kinds import Resource
-    from podwire.agents.calico.resources.net import Cidr
     from podwire.agents.calico.store.client import ResourceClient
     from podwire.agents.calico.store.datastore import Datastore
 
@@ -63,7 +63,7 @@ VXLAN: Final = Kind("vxlanTunnelAddress", "vxlan-tunnel-addr-", ("ipv4VXLANTunne
 KINDS: Final = (IPIP, VXLAN)
 
 
-def needed_pools(kind: Kind, pools: tuple[Pool, ...], node: Resource) -> tuple[Cidr, ...]:
+def needed_pools(kind: Kind, pools: tuple[Pool, ...], node: Resource) -> tuple[Prefix, ...]:
     """The pools to assign an address from; empty if the node needs no such address."""
     labels = labels_of(node)
     return tuple(
@@ -186,15 +186,15 @@ class TunnelAddresses:
                 return
         raise UpdateConflictError(f"Node({self._node})")
 
-    async def _is_ours(self, kind: Kind, address: str, cidrs: tuple[Cidr, ...]) -> bool:
+    async def _is_ours(self, kind: Kind, address: str, cidrs: tuple[Prefix, ...]) -> bool:
         """True if IPAM has assigned the address to this node, from one of the usable pools."""
         if not address:
             return False
         try:
-            ip = Ip.parse(address)
+            ip = read_ip(address)
         except UsageError:
             return False
-        if not any(cidr.contains(ip) for cidr in cidrs):
+        if not any(ip in cidr for cidr in cidrs):
             return False
         try:
             holder = await self._ipam.assignment(ip)
@@ -203,7 +203,7 @@ class TunnelAddresses:
         known = holder.secondary or {}
         return known.get("type") == kind.attribute and known.get("node") == self._node
 
-    async def _assign(self, kind: Kind, cidrs: tuple[Cidr, ...]) -> str:
+    async def _assign(self, kind: Kind, cidrs: tuple[Prefix, ...]) -> str:
         """Assign a new address; release those the handle had before."""
         await self._release(kind)
         handle = kind.handle(self._node)
@@ -219,7 +219,7 @@ class TunnelAddresses:
         shortfall = got.shortfall()
         if shortfall is not None:
             raise IpamError(f"Unable to autoassign an address for {kind.attribute}: {shortfall}")
-        return str(got.ips[0])
+        return format_ip(got.ips[0])
 
     async def _release(self, kind: Kind) -> str:
         """Release the addresses of the handle; returns "", no address."""

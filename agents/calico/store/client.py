@@ -34,7 +34,7 @@ from podwire.agents.calico.resources.kinds import (
     spec_of,
     to_stored,
 )
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.resources.unenforced import reject_unsupported_rules
 from podwire.agents.calico.resources.validation.policy import shown_name, storage_name
 from podwire.agents.calico.resources.validation.pool import (
@@ -200,7 +200,7 @@ class ResourceClient:
             await self.update(pool)
         # A client that read the pool before it was disabled may still write a block of it.
         await asyncio.sleep(POOL_DISABLE_WAIT_S)
-        await self._ipam.release_pool_affinities(Cidr.parse(pool["spec"]["cidr"]))
+        await self._ipam.release_pool_affinities(read_cidr(pool["spec"]["cidr"]))
 
     async def _release_node(self, name: str) -> None:
         """Release a node's addresses and delete its own resources (clientv3 node.go Delete)."""
@@ -213,7 +213,7 @@ class ResourceClient:
         with contextlib.suppress(DoesNotExistError):
             held += tunnel_addresses(spec_of(await self.get("Node", name)))
         outcome = await self._ipam.release_ips(
-            *(ReleaseOptions(Ip.parse(text.partition("/")[0])) for text in held)
+            *(ReleaseOptions(read_ip(text.partition("/")[0])) for text in held)
         )
         if outcome.failure is not None:
             raise outcome.failure
@@ -257,7 +257,7 @@ class ResourceClient:
     async def _check_new_pool(self, pool: Resource) -> None:
         """ValidationError if the pool overlaps another one, or blocks of another size."""
         spec = pool["spec"]
-        cidr = Cidr.parse(spec["cidr"])
+        cidr = read_cidr(spec["cidr"])
         pools, blocks = (
             await self._datastore.read(
                 Query(resource_prefix("IPPool"), prefix=True),
@@ -267,7 +267,7 @@ class ResourceClient:
         others = (from_stored(kvp) for kvp in pools)
         check_overlap(pool, (other for other in others if other is not None))
         for kvp in blocks:
-            block = Cidr.parse(kvp.key.rpartition("/")[2].replace("-", "/"))
+            block = read_cidr(kvp.key.rpartition("/")[2].replace("-", "/"))
             if block.length != spec["blockSize"] and block.overlaps(cidr):
                 raise ValidationError(
                     ErroredField(

@@ -7,7 +7,7 @@ import functools
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import Addr, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -64,7 +64,7 @@ def join_key(namespace: str, name: str) -> str:
     return f"{namespace}/{name}" if namespace else name
 
 
-def pod_address_of(pod: Mapping[str, Any]) -> int | None:
+def pod_address_of(pod: Mapping[str, Any]) -> Addr | None:
     """The address that a pod's status reports.
 
     A pod that starts again after a crash of its node should get it again, if it is free: others

@@ -19,7 +19,7 @@ from podwire.agents.calico.ipam.core.model import handle_key
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
 from podwire.agents.calico.resources.known_fields import unknown_fields
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import PodwireError
@@ -245,12 +245,12 @@ async def with_addresses() -> Terminal:
     )
     await terminal.client.create(node("kube-1", "10.10.95.205/20"))
     ipam = Ipam(terminal.datastore, real_clock())
-    tunnel = Ip.parse("192.168.0.0")
+    tunnel = read_ip("192.168.0.0")
     secondary = {"node": "kube-0", "type": "ipipTunnelAddress"}
     await ipam.assign_ip("kube-0", tunnel, "ipip-tunnel-addr-kube-0", secondary)
     await ipam.assign_ip(
         "kube-1",
-        Ip.parse("192.168.0.1"),
+        read_ip("192.168.0.1"),
         "k8s-pod-network.1",
         {"node": "kube-1", "pod": "web", "namespace": "default"},
     )

@@ -26,12 +26,12 @@ from podwire.agents.calico.resources.kinds import (
     resource_key,
     spec_of,
 )
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.store import client
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import Query, Update
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, format_mac, parse_ip
+from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.show.route import render_ip_route
@@ -287,7 +287,7 @@ async def test_a_deleted_node_takes_along_what_is_its_own_and_nothing_else(node:
     endpoint = (await node.resources.list("WorkloadEndpoint"))[0]
     spec = {**endpoint["spec"], "node": "kube-2", "pod": "far", "ipNetworks": ["192.168.7.7/32"]}
     far = new_resource("WorkloadEndpoint", "kube--2-k8s-far-eth0", spec, namespace="default")
-    await node.cluster.ipam.assign_ip("kube-2", Ip.parse("192.168.7.7"), "far")
+    await node.cluster.ipam.assign_ip("kube-2", read_ip("192.168.7.7"), "far")
     for each in (*own, *other, far):
         await node.resources.create(each)
     await node.resources.delete("Node", "kube-1")
@@ -316,7 +316,7 @@ async def test_a_deleted_pool_gives_up_its_blocks(
     assert not [key for key in keys if key.startswith("host/kube-1/")]
     # What is in use stays in use.
     (block,) = await node.cluster.ipam.blocks()
-    assert block.ips_by_handle("k8s-pod-network.c1") == [Ip.parse(ip)]
+    assert block.ips_by_handle("k8s-pod-network.c1") == [read_ip(ip)]
     assert not block.host
 
 
@@ -556,7 +556,7 @@ async def test_the_tunnel_address_follows_the_pools(node: Node) -> None:
 
 async def test_an_address_another_holder_has_is_not_the_node_s(node: Node) -> None:
     await node.cluster.free("192.168.126.64")
-    taken = Ip.parse("192.168.126.64")
+    taken = read_ip("192.168.126.64")
     await node.cluster.ipam.assign_ip("kube-1", taken, "k8s-pod-network.x", {"pod": "x"})
     await node.tunnel()
     kube1 = spec_of(await node.resources.get("Node", "kube-1"))
@@ -598,7 +598,7 @@ async def test_a_tunnel_address_taken_in_a_life_that_ended_too_soon_is_given_bac
     await node.tunnel()
     kube1 = spec_of(await node.resources.get("Node", "kube-1"))
     held = await node.cluster.held_by(IPIP.handle("kube-1"))
-    assert [str(ip) for ip in held] == [kube1["bgp"]["ipv4IPIPTunnelAddr"]]
+    assert [format_ip(ip) for ip in held] == [kube1["bgp"]["ipv4IPIPTunnelAddr"]]
 
 
 async def test_no_pod_is_wired_before_felix_has_programmed_the_kernel(node: Node) -> None:

@@ -34,7 +34,7 @@ from podwire.agents.calico.ipam.core.model import (
 )
 from podwire.agents.calico.resources.errors import ValidationError
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.agents.calico.store.datastore import KVPair
 from podwire.emulator.base.errors import UsageError
@@ -58,7 +58,7 @@ def node(name: str, address: str, *, rr: str = "", asn: int | None = None, **lab
 
 
 def claim(host: str, cidr: str, state: str = "confirmed", owner: str | None = None) -> list[KVPair]:
-    block = Cidr.parse(cidr)
+    block = read_cidr(cidr)
     affinity = f"host:{host}" if owner is None else owner
     return [
         KVPair(affinity_key(host, block), affinity_value(state), 1),

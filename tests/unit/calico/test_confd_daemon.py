@@ -17,7 +17,7 @@ from podwire.agents.calico.confd.core import mesh
 from podwire.agents.calico.confd.daemon import CONFIG_DIR, NAMESPACE, ConfdConfig, run_confd
 from podwire.agents.calico.ipam.core.model import affinity_key, affinity_value, block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.datastore import Create
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv
@@ -138,7 +138,7 @@ async def test_a_claim_is_announced_once_its_block_bears_it_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(daemon, "RETRY_S", 0.02)
-    block = Cidr.parse("192.168.1.0/26")
+    block = read_cidr("192.168.1.0/26")
     async with confd(tmp_path) as running:
         running.store.put(block_key(block), {"cidr": str(block), "affinity": "host:other"})
         running.store.put(affinity_key("own", block), affinity_value("confirmed"))
@@ -152,7 +152,7 @@ async def test_a_claim_is_announced_once_its_block_bears_it_out(
 async def test_claims_written_in_one_transaction_are_all_announced(tmp_path: Path) -> None:
     async with confd(tmp_path) as running:
         writes: list[Create] = []
-        for block in map(Cidr.parse, ("192.168.1.0/26", "192.168.2.0/26")):
+        for block in map(read_cidr, ("192.168.1.0/26", "192.168.2.0/26")):
             writes += [
                 Create(block_key(block), {"cidr": str(block), "affinity": "host:own"}),
                 Create(affinity_key("own", block), affinity_value("confirmed")),

@@ -16,7 +16,7 @@ from podwire.agents.calico.felix.core.names import set_name
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import new_resource, resource_key, to_stored
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
@@ -28,6 +28,8 @@ from tests.support.waiting import until
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
+
+    from podwire.emulator.net.addr import Prefix
 
 
 class Running:
@@ -143,7 +145,7 @@ async def test_blocks_are_followed_whenever_vxlan_is_in_use() -> None:
         def pool(mode: str) -> None:
             running.put(new_resource("IPPool", "p", {"cidr": "10.5.0.0/16", "vxlanMode": mode}))
 
-        def block(cidr: Cidr, node: str = "far") -> None:
+        def block(cidr: Prefix, node: str = "far") -> None:
             running.store.put(block_key(cidr), {"cidr": str(cidr), "affinity": f"host:{node}"})
 
         def routes() -> list[str]:
@@ -158,7 +160,7 @@ async def test_blocks_are_followed_whenever_vxlan_is_in_use() -> None:
                 "vxlanTunnelMACAddr": f"66:00:00:00:00:0{number}",
             }
             running.put(new_resource("Node", name, spec))
-        first, second = Cidr.parse("10.5.1.0/26"), Cidr.parse("10.5.2.0/26")
+        first, second = read_cidr("10.5.1.0/26"), read_cidr("10.5.2.0/26")
         block(first)
         for mode in ("Always", "CrossSubnet"):
             pool(mode)

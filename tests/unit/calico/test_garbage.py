@@ -13,8 +13,9 @@ from podwire.agents.calico.ipam.core.pools import Reservations
 from podwire.agents.calico.kubecontrollers.core.ipam_garbage import IpamGarbage, PodFacts, PodKey
 from podwire.agents.calico.kubecontrollers.node import NodeController, pod_facts
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.store.client import ResourceClient
+from podwire.emulator.net.addr import Addr, format_ip
 from tests.support.calico_cluster import cluster
 
 if TYPE_CHECKING:
@@ -26,22 +27,22 @@ NODES = frozenset({"a", "b"})
 
 
 def block(text: str = "10.0.0.0/30", host: str = "a", number: int = 100) -> AllocationBlock:
-    return AllocationBlock.new(Cidr.parse(text), f"host:{host}", now_ns=number, claim_time="")
+    return AllocationBlock.new(read_cidr(text), f"host:{host}", now_ns=number, claim_time="")
 
 
-def hold(where: AllocationBlock, handle: str = "h", **known: str) -> Ip:
+def hold(where: AllocationBlock, handle: str = "h", **known: str) -> Addr:
     (ip,) = where.auto_assign(1, handle, known, OPEN)
     return ip
 
 
-def of_pod(where: AllocationBlock, handle: str = "h", name: str = "web", node: str = "a") -> Ip:
+def of_pod(where: AllocationBlock, handle: str = "h", name: str = "web", node: str = "a") -> Addr:
     return hold(where, handle, pod=name, namespace="default", node=node)
 
 
 def test_an_address_goes_when_its_pod_was_gone_for_the_grace_period() -> None:
     garbage, held = IpamGarbage(), block()
     ip = of_pod(held)
-    assert garbage.look([held], {POD: PodFacts("a", (str(ip),))}, NODES, now=0.0).leaks == ()
+    assert garbage.look([held], {POD: PodFacts("a", (format_ip(ip),))}, NODES, now=0.0).leaks == ()
     assert garbage.look([held], {}, NODES, now=10.0).leaks == ()
     assert garbage.look([held], {}, NODES, now=909.0).leaks == ()
     found = garbage.look([held], {}, NODES, now=910.0)
@@ -114,7 +115,7 @@ def test_a_handle_goes_whole_or_not_at_all() -> None:
     garbage, held = IpamGarbage(), block()
     of_pod(held, "h", "web")
     ip = of_pod(held, "h", "other")
-    pods = {PodKey("default", "other"): PodFacts("a", (str(ip),))}
+    pods = {PodKey("default", "other"): PodFacts("a", (format_ip(ip),))}
     garbage.look([held], pods, NODES, now=0.0)
     assert garbage.look([held], pods, NODES, now=1000.0).leaks == ()
     garbage.look([held], {}, NODES, now=1000.0)
@@ -184,7 +185,7 @@ async def test_the_controller_gives_leaks_back_and_forgets_nodes() -> None:
         known = {"pod": "web", "namespace": "default"}
         (leak,) = (await calico.take("a", handle="h1", secondary={**known, "node": "a"})).ips
         await calico.take("b", handle="h2", secondary={**known, "pod": "db", "node": "b"})
-        view.live[POD] = PodFacts("a", (str(leak),))
+        view.live[POD] = PodFacts("a", (format_ip(leak),))
         await controller.sync()
         calico.now_s = 1000.0
         # The informer has missed the pod; the API server has it.

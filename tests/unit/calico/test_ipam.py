@@ -18,8 +18,9 @@ from podwire.agents.calico.resources.errors import (
     UpdateConflictError,
 )
 from podwire.agents.calico.resources.kinds import new_resource
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.store.datastore import Create, Query, Unchanged, Update
+from podwire.emulator.net.addr import format_ip
 from tests.support.calico_cluster import Cluster, cluster
 from tests.support.calico_memory import MemoryDatastore
 
@@ -37,7 +38,7 @@ async def calico(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
 
 
 def inside(ips: list[str], cidr: str) -> int:
-    return sum(Cidr.parse(cidr).contains(Ip.parse(ip)) for ip in ips)
+    return sum(read_ip(ip) in read_cidr(cidr) for ip in ips)
 
 
 # Assigning -------------------------------------------------------------------------------------
@@ -157,7 +158,7 @@ async def test_a_host_without_a_node_gets_nothing(calico: Cluster) -> None:
 
 async def test_auto_allocation_of_blocks_can_be_off(calico: Cluster) -> None:
     await calico.pool("p", POOL)
-    await calico.ipam.assign_ip("a", Ip.parse("192.168.7.0"))
+    await calico.ipam.assign_ip("a", read_ip("192.168.7.0"))
     await calico.ipam.set_config(IpamConfig(strict_affinity=True, auto_allocate_blocks=False))
     with pytest.raises(IpamError, match="failed to find or claim a block"):
         await calico.take("b")
@@ -168,7 +169,7 @@ async def test_ipv6_blocks_work_the_same_way(calico: Cluster) -> None:
     await calico.pool("v6", "fd00:10::/112")
     await calico.pool("v4", POOL)
     ips = await calico.ips("kube-0", 3, version=6, handle="h")
-    assert ips[1] == str(Ip(6, Ip.parse(ips[0]).value + 1))
+    assert ips[1] == format_ip(read_ip(ips[0]) + 1)
     assert next(key for key in await calico.keys() if "block" in key).startswith(
         "assignment/ipv6/block/fd00:10::"
     )
@@ -225,7 +226,7 @@ async def test_after_a_pool_is_gone_its_blocks_are_not_used(calico: Cluster) -> 
     assert inside(await calico.ips("a", 3), "10.0.1.0/24") == 3
     # Still released, though no pool has it.
     assert await calico.free(before) == ()
-    assert await calico.free(before, "172.16.0.1") == (Ip.parse("172.16.0.1"), Ip.parse(before))
+    assert await calico.free(before, "172.16.0.1") == (read_ip("172.16.0.1"), read_ip(before))
 
 
 async def test_an_empty_block_is_given_up_when_its_pool_selects_the_node_no_more(
@@ -257,9 +258,9 @@ async def test_reserved_addresses_are_given_only_to_who_asks_for_them(calico: Cl
     spec = {"reservedCIDRs": ["10.0.0.0/30", "10.0.0.5/32"]}
     await calico.put(new_resource("IPReservation", "r", spec))
     got = await calico.take("a", 8)
-    assert sorted(str(ip) for ip in got.ips) == ["10.0.0.4", "10.0.0.6", "10.0.0.7"]
-    await calico.ipam.assign_ip("a", Ip.parse("10.0.0.5"))
-    await calico.ipam.assign_ip("a", Ip.parse("10.0.0.1"))
+    assert sorted(format_ip(ip) for ip in got.ips) == ["10.0.0.4", "10.0.0.6", "10.0.0.7"]
+    await calico.ipam.assign_ip("a", read_ip("10.0.0.5"))
+    await calico.ipam.assign_ip("a", read_ip("10.0.0.1"))
 
 
 # One address -----------------------------------------------------------------------------------
@@ -267,7 +268,7 @@ async def test_reserved_addresses_are_given_only_to_who_asks_for_them(calico: Cl
 
 async def test_an_address_can_be_asked_for_once(calico: Cluster) -> None:
     await calico.pool("p", POOL)
-    ip = Ip.parse("192.168.3.77")
+    ip = read_ip("192.168.3.77")
     await calico.ipam.assign_ip("a", ip, "h", {"pod": "x"})
     assert (await calico.block("192.168.3.64/26")).affinity == "host:a"
     with pytest.raises(AlreadyExistsError, match=r"resource already exists: 192\.168\.3\.77"):
@@ -276,23 +277,23 @@ async def test_an_address_can_be_asked_for_once(calico: Cluster) -> None:
     assert await calico.held_by("h") == [ip]
     assert [key for key in await calico.keys() if key.startswith("handle")] == ["handle/h"]
     with pytest.raises(DoesNotExistError, match="IP is unassigned"):
-        await calico.ipam.assignment(Ip.parse("192.168.3.78"))
+        await calico.ipam.assignment(read_ip("192.168.3.78"))
     # Not in strict affinity another host may take from the block.
-    await calico.ipam.assign_ip("b", Ip.parse("192.168.3.78"))
+    await calico.ipam.assign_ip("b", read_ip("192.168.3.78"))
     with pytest.raises(IpamError) as caught:
-        await calico.ipam.assign_ip("a", Ip.parse("172.16.0.1"))
+        await calico.ipam.assign_ip("a", read_ip("172.16.0.1"))
     assert str(caught.value) == "The provided IP address is not in a configured pool"
 
 
 async def test_strict_affinity_refuses_addresses_of_other_hosts(calico: Cluster) -> None:
     await calico.pool("p", POOL)
     await calico.ipam.set_config(IpamConfig(strict_affinity=True))
-    await calico.ipam.assign_ip("a", Ip.parse("192.168.3.77"))
+    await calico.ipam.assign_ip("a", read_ip("192.168.3.77"))
     with pytest.raises(IpamError, match="Block host affinity does not match"):
-        await calico.ipam.assign_ip("b", Ip.parse("192.168.3.78"))
+        await calico.ipam.assign_ip("b", read_ip("192.168.3.78"))
     await calico.ipam.remove_host("a")
     with pytest.raises(IpamError, match=r"from block 192\.168\.3\.64/26 with no affinity"):
-        await calico.ipam.assign_ip("a", Ip.parse("192.168.3.78"))
+        await calico.ipam.assign_ip("a", read_ip("192.168.3.78"))
 
 
 # Releasing -------------------------------------------------------------------------------------
@@ -318,7 +319,7 @@ async def test_a_late_release_does_not_free_a_new_holder_s_address(calico: Clust
     await calico.pool("p", "10.0.0.0/30", blockSize=30)
     (ip,) = (await calico.take("a", handle="h")).ips
     old = (await calico.block("10.0.0.0/30")).sequence_numbers[0]
-    await calico.free(str(ip))
+    await calico.free(format_ip(ip))
     await calico.take("a", 4, handle="h")
     outcome = await calico.ipam.release_ips(ReleaseOptions(ip, "h", old))
     assert isinstance(outcome.failure, UpdateConflictError)
@@ -374,7 +375,7 @@ async def test_a_block_without_owner_goes_with_its_last_address(calico: Cluster)
 async def test_a_block_in_use_is_kept_when_it_must_be_empty(calico: Cluster) -> None:
     await calico.pool("p", POOL)
     await calico.take("kube-0")
-    await calico.ipam.assign_ip("kube-0", Ip.parse("192.168.1.0"))
+    await calico.ipam.assign_ip("kube-0", read_ip("192.168.1.0"))
     await calico.free("192.168.1.0")
     empty, used = await calico.ipam.blocks()
     await calico.ipam.release_block_affinity(empty, must_be_empty=True)
@@ -407,7 +408,7 @@ async def test_a_pool_s_affinities_are_released_on_all_hosts(calico: Cluster) ->
     for host in ("a", "b"):
         await calico.take(host, pools=["10.0.0.0/24"])
         await calico.take(host, pools=["10.0.1.0/24"])
-    await calico.ipam.release_pool_affinities(Cidr.parse("10.0.0.0/24"))
+    await calico.ipam.release_pool_affinities(read_cidr("10.0.0.0/24"))
     left = await calico.keys("/calico/ipam/v2/host/")
     assert len(left) == 2
     assert all("10.0.1." in key for key in left)
@@ -444,7 +445,7 @@ async def test_a_claim_to_another_host_s_block_is_removed() -> None:
         assert isinstance(calico.store, MemoryDatastore)
         await calico.node("a", "kube-0")
         await calico.pool("p", POOL)
-        await calico.ipam.assign_ip("a", Ip.parse("192.168.7.0"))
+        await calico.ipam.assign_ip("a", read_ip("192.168.7.0"))
         key = "/calico/ipam/v2/host/kube-0/ipv4/block/192.168.7.0-26"
         calico.store.put(key, {"state": "confirmed", "deleted": False})
         assert inside(await calico.ips("kube-0"), "192.168.145.64/26")
@@ -547,7 +548,7 @@ async def test_nothing_remembered_outlives_a_change(change: str) -> None:
                     await calico.take("a")
             case "block borrowed":
                 for ip in (await other.take("b", 13)).ips:
-                    assert str(ip) not in seen
+                    assert format_ip(ip) not in seen
                 assert (await calico.take("a")).ips == []
             case "owner lost":
                 await other.ipam.remove_host("a")

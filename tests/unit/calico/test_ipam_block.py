@@ -2,28 +2,33 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 import pytest
 
 from podwire.agents.calico.ipam.core.block import AllocationBlock, ReleaseOptions
 from podwire.agents.calico.ipam.core.pools import Reservations
 from podwire.agents.calico.resources import gojson
 from podwire.agents.calico.resources.errors import ParsingError, UpdateConflictError
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.addr import Addr, Prefix
 
 OPEN = Reservations()
-CIDR = Cidr.parse("10.0.0.0/29")
+CIDR = read_cidr("10.0.0.0/29")
 
 
-def new(cidr: Cidr = CIDR) -> AllocationBlock:
+def new(cidr: Prefix = CIDR) -> AllocationBlock:
     return AllocationBlock.new(cidr, "host:a", now_ns=1000, claim_time="2026-01-01T00:00:00Z")
 
 
-def ip(last: int) -> Ip:
-    return CIDR.ip(last)
+def ip(last: int) -> Addr:
+    return CIDR.host(last)
 
 
 def ordinals(block: AllocationBlock, count: int, handle: str = "h") -> list[int]:
-    return [CIDR.ordinal(each) for each in block.auto_assign(count, handle, None, OPEN)]
+    return [block.ordinal(each) for each in block.auto_assign(count, handle, None, OPEN)]
 
 
 def test_addresses_are_given_in_turn_and_come_back_at_the_end_of_the_line() -> None:
@@ -40,17 +45,17 @@ def test_a_preferred_address_is_next_if_it_is_free() -> None:
     block = new()
     block.prefer(ip(5))
     assert ordinals(block, 2) == [5, 0]
-    for each in (None, ip(5), Ip.parse("10.0.1.6")):
+    for each in (None, ip(5), read_ip("10.0.1.6")):
         block.prefer(each)
     assert block.unallocated == [1, 2, 3, 4, 6, 7]
 
 
 def test_reserved_addresses_keep_their_place() -> None:
     block = new()
-    reserved = Reservations([Cidr.parse("10.0.0.0/31"), Cidr.parse("10.0.0.4")])
+    reserved = Reservations([read_cidr("10.0.0.0/31"), read_cidr("10.0.0.4")])
     assert block.free_count(reserved) == 5
     taken = block.auto_assign(3, None, None, reserved)
-    assert [CIDR.ordinal(each) for each in taken] == [2, 3, 5]
+    assert [block.ordinal(each) for each in taken] == [2, 3, 5]
     assert block.unallocated == [0, 1, 4, 6, 7]
 
 
@@ -116,7 +121,7 @@ def test_a_handle_ends_before_a_carriage_return() -> None:
 
 
 def test_the_stored_form_is_go_s_byte_for_byte() -> None:
-    block = new(Cidr.parse("10.0.0.0/30"))
+    block = new(read_cidr("10.0.0.0/30"))
     assert gojson.dumps(block.to_value()) == (
         b'{"cidr":"10.0.0.0/30","affinity":"host:a","affinity_claim_time":"2026-01-01T00:00:00Z",'
         b'"allocations":[null,null,null,null],"unallocated":[0,1,2,3],"attributes":null,'
@@ -136,7 +141,7 @@ def test_the_stored_form_is_go_s_byte_for_byte() -> None:
 
 
 def test_sequence_numbers_are_sorted_as_go_sorts_a_map() -> None:
-    block = new(Cidr.parse("10.0.0.0/28"))
+    block = new(read_cidr("10.0.0.0/28"))
     block.auto_assign(12, None, None, OPEN)
     assert list(block.to_value()["sequenceNumberForAllocation"]) == [
         *("0", "1", "10", "11", "2", "3", "4", "5", "6", "7", "8", "9")
@@ -145,7 +150,7 @@ def test_sequence_numbers_are_sorted_as_go_sorts_a_map() -> None:
 
 @pytest.mark.parametrize("cidr", ["10.0.0.0/29", "fd00::/125"])
 def test_a_stored_block_reads_back_as_it_was(cidr: str) -> None:
-    block = new(Cidr.parse(cidr))
+    block = new(read_cidr(cidr))
     block.auto_assign(3, "h", {"pod": "a"}, OPEN)
     assert AllocationBlock.from_value(block.to_value()) == block
 
@@ -163,7 +168,7 @@ def test_blocks_of_old_clients_are_read() -> None:
     }
     block = AllocationBlock.from_value(old)
     assert (block.affinity, block.host, block.sequence_number) == ("host:a", "a", 0)
-    assert block.release([ReleaseOptions(block.cidr.ip(0), sequence_number=0)]).by_handle == {}
+    assert block.release([ReleaseOptions(block.cidr.host(0), sequence_number=0)]).by_handle == {}
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.calico.ipam.core.gorand import GoSource
 from podwire.agents.calico.ipam.core.order import block_order, fnv1_32
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 
 
 def test_the_source_gives_the_numbers_go_programs_print() -> None:
@@ -46,7 +46,7 @@ def test_the_source_goes_on_beyond_its_state() -> None:
     ],
 )
 def test_hosts_of_real_clusters_get_their_blocks(host: str, block: str) -> None:
-    order = block_order(Cidr.parse("192.168.0.0/16"), 26, host, now_ns=0)
+    order = block_order(read_cidr("192.168.0.0/16"), 26, host, now_ns=0)
     assert str(next(order)) == block
 
 
@@ -69,7 +69,7 @@ def test_fnv_1_multiplies_before_it_mixes() -> None:
     ],
 )
 def test_every_block_comes_exactly_once(pool: str, size: int) -> None:
-    cidr = Cidr.parse(pool)
+    cidr = read_cidr(pool)
     found = list(block_order(cidr, size, "host", now_ns=123))
     step = found[0].size
     starts = [block.network for block in found]
@@ -79,13 +79,13 @@ def test_every_block_comes_exactly_once(pool: str, size: int) -> None:
 
 
 def test_a_pool_of_2_to_the_74_blocks_has_an_order() -> None:
-    order = block_order(Cidr.parse("fd00::/48"), 122, "kube-0", now_ns=0)
+    order = block_order(read_cidr("fd00::/48"), 122, "kube-0", now_ns=0)
     first, second = next(order), next(order)
     assert second.network - first.network == 64
-    assert Cidr.parse("fd00::/48").covers(first)
+    assert read_cidr("fd00::/48").covers(first)
 
 
 def test_blocks_of_one_address_have_a_new_order_each_time() -> None:
-    pool = Cidr.parse("10.0.0.0/24")
+    pool = read_cidr("10.0.0.0/24")
     firsts = {next(block_order(pool, 32, "host", now_ns=now)) for now in range(20)}
     assert len(firsts) > 1

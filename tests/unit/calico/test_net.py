@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, ip_version
 
 
 @pytest.mark.parametrize(
@@ -20,14 +21,14 @@ from podwire.emulator.base.errors import UsageError
 def test_addresses_are_read_and_printed_in_their_shortest_form(
     text: str, version: int, printed: str
 ) -> None:
-    ip = Ip.parse(text)
-    assert (ip.version, str(ip)) == (version, printed)
+    ip = read_ip(text)
+    assert (ip_version(ip), format_ip(ip)) == (version, printed)
 
 
 @pytest.mark.parametrize("text", ["", "10.1.2", "10.1.2.03", "fe80::1%eth0", "10.1.2.3/32", "1"])
 def test_what_go_does_not_take_for_an_address_is_refused(text: str) -> None:
     with pytest.raises(UsageError, match="invalid IP address: "):
-        Ip.parse(text)
+        read_ip(text)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +45,7 @@ def test_what_go_does_not_take_for_an_address_is_refused(text: str) -> None:
 )
 def test_what_go_does_not_take_for_a_network_is_refused(text: str) -> None:
     with pytest.raises(UsageError, match="invalid CIDR address: "):
-        Cidr.parse(text)
+        read_cidr(text)
 
 
 @pytest.mark.parametrize(
@@ -52,4 +53,4 @@ def test_what_go_does_not_take_for_a_network_is_refused(text: str) -> None:
     [("10.1.2.3/16", "10.1.0.0/16"), ("10.1.2.3", "10.1.2.3/32"), ("fd00::1", "fd00::1/128")],
 )
 def test_host_bits_are_cut_and_an_address_is_a_network_of_its_own(text: str, printed: str) -> None:
-    assert str(Cidr.parse(text)) == printed
+    assert str(read_cidr(text)) == printed

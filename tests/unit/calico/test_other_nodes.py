@@ -17,7 +17,7 @@ from podwire.agents.calico.confd.daemon import CONFIG_DIR, ConfdConfig, run_conf
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.kinds import key_of_resource, new_resource, to_stored
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.emulator.base.clock import loop_clock
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.net.sim.loop import SimLoop
@@ -68,7 +68,7 @@ class Cluster:
         )
 
     def block(self, number: int, node: str, borrower: str = "") -> str:
-        cidr = Cidr.parse(f"10.5.{number // 4}.{number % 4 * 64}/26")
+        cidr = read_cidr(f"10.5.{number // 4}.{number % 4 * 64}/26")
         value: dict[str, Any] = {"cidr": str(cidr), "affinity": f"host:{node}"}
         if borrower:
             value |= {"allocations": [None, 0], "attributes": [{"secondary": {"node": borrower}}]}

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.calico.resources.errors import CniError
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, new_resource
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Addr, Prefix, format_ip, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -130,10 +131,10 @@ class PodRequest:
     ``addresses`` are specific ones, assigned by IPAM, or with ``without_ipam`` used unassigned.
     """
 
-    addresses: tuple[Ip, ...]
+    addresses: tuple[Addr, ...]
     without_ipam: bool
     pools: tuple[str, ...]
-    floating_ips: tuple[Ip, ...]
+    floating_ips: tuple[Addr, ...]
     mac: bytes | None
 
 
@@ -181,18 +182,18 @@ def _list(text: str | None, name: str) -> list[str]:
     return found
 
 
-def _addresses(text: str | None, name: str) -> tuple[Ip, ...]:
+def _addresses(text: str | None, name: str) -> tuple[Addr, ...]:
     if not text:
         return ()
     try:
-        found = tuple(Ip.parse(each) for each in _list(text, name))
+        found = tuple(read_ip(each) for each in _list(text, name))
     except UsageError:
         raise CniError(f"invalid IP format in annotation {name}: {text}") from None
     if not found:
         raise CniError(f"annotation '{name}' specified but empty")
     if name != "floatingIPs" and len(found) > 1:
         raise CniError(f"can't have more than one IPv4 address for {name} annotation: {text}")
-    if any(ip.version != 4 for ip in found):
+    if any(ip_version(ip) != 4 for ip in found):
         raise CniError(f"annotation {name} requests an IPv6 address on an IPv4 network: {text}")
     return found
 
@@ -207,13 +208,13 @@ def _mac(text: str) -> bytes:
     return found
 
 
-def resolve_pools(wanted: Iterable[str], pools: Iterable[Pool]) -> tuple[Cidr, ...]:
+def resolve_pools(wanted: Iterable[str], pools: Iterable[Pool]) -> tuple[Prefix, ...]:
     """The networks of pools that are given by name or CIDR; raises CniError."""
     known = {pool.name: pool.cidr for pool in pools}
-    found: list[Cidr] = []
+    found: list[Prefix] = []
     for text in wanted:
         try:
-            cidr = known[text] if text in known else Cidr.parse(text)
+            cidr = known[text] if text in known else read_cidr(text)
         except UsageError as error:
             raise CniError(f'error parsing pool "{text}": {error}') from None
         if cidr.version != 4:
@@ -227,14 +228,14 @@ def workload_endpoint(
     pod: PodLike,
     container_id: str,
     interface: str,
-    addresses: Iterable[Ip],
+    addresses: Iterable[Addr],
     mac: str,
-    floating_ips: Iterable[Ip] = (),
+    floating_ips: Iterable[Addr] = (),
 ) -> Resource:
     """The WorkloadEndpoint of a pod's eth0."""
     meta = pod.obj.get("metadata") or {}
     account = pod.service_account or "default"
-    networks = [f"{ip}/{32 if ip.version == 4 else 128}" for ip in addresses]
+    networks = [f"{format_ip(ip)}/{128 if ip_version(ip) == 6 else 32}" for ip in addresses]
     spec: dict[str, Any] = {
         "orchestrator": "k8s",
         "node": node,
@@ -248,7 +249,7 @@ def workload_endpoint(
         "mac": mac,
     }
     nats = [
-        {"internalIP": network.partition("/")[0], "externalIP": str(ip)}
+        {"internalIP": network.partition("/")[0], "externalIP": format_ip(ip)}
         for network in networks[:1]
         for ip in floating_ips
     ]

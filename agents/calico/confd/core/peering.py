@@ -12,12 +12,11 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.confd.core.state import DEFAULT_PORT
-from podwire.agents.calico.resources.net import Ip
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.bgp import split_peer
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, ip_version, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -216,7 +215,7 @@ def _is_addressed(state: State, node: BgpNode, spec: Mapping[str, Any]) -> bool:
     """
     ip, port = split_peer(str(spec.get("peerIP") or ""))
     return (
-        ip == Ip(4, node.ip)
+        ip == node.ip
         and parse_as(spec.get("asNumber")) in (None, state.as_of(node))
         and (not port or state.port_of(node) in (None, port))
     )
@@ -236,20 +235,20 @@ def _to_node(state: State, own: BgpNode, node: BgpNode, spec: Mapping[str, Any],
 
 def _to_address(state: State, own: BgpNode, spec: Mapping[str, Any], kind: str) -> list[Peer]:
     ip, port = split_peer(str(spec.get("peerIP") or ""))
-    if ip.version != 4:
-        raise UsageError(f"peerIP: {ip} is ignored: nodes support BGP only over IPv4")
-    node = next((node for node in state.nodes if node.ip == ip.value), None)
+    if ip_version(ip) != 4:
+        raise UsageError(f"peerIP: {format_ip(ip)} is ignored: nodes support BGP only over IPv4")
+    node = next((node for node in state.nodes if node.ip == ip), None)
     as_number = parse_as(spec.get("asNumber"))
     if as_number is None and node is not None:
         as_number = state.as_of(node)
     if not as_number:
-        raise UsageError(f"asNumber: the AS number of {ip} is unknown; set it")
+        raise UsageError(f"asNumber: the AS number of {format_ip(ip)} is unknown; set it")
     peer = Peer(
         kind,
-        ip.value,
+        ip,
         as_number,
         port=port or (state.port_of(node) if node and _is_addressed(state, node, spec) else None),
-        passive=kind == GLOBAL and node is not None and _is_passive(own.ip, ip.value),
+        passive=kind == GLOBAL and node is not None and _is_passive(own.ip, ip),
         cluster_id="" if node is None else node.cluster_id,
     )
     return [_with_options(peer, spec)]

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents.calico.confd.core.peering import Peer, peers_of
 from podwire.agents.calico.confd.core.services import announced
 from podwire.agents.calico.confd.core.state import DEFAULT_PORT
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -28,7 +28,7 @@ ROUTER_ID_HASH: Final = "hash"
 class Communities:
     """The communities of routes inside ``cidr``: pairs, or triples for large communities."""
 
-    cidr: Cidr
+    cidr: Prefix
     values: tuple[tuple[int, ...], ...]
 
 
@@ -45,9 +45,9 @@ class BgpPlan:
     mesh_enabled: bool
     peers: tuple[Peer, ...]
     filters: Mapping[str, Mapping[str, Any]]
-    blocks: tuple[Cidr, ...]
-    service_routes: tuple[Cidr, ...]
-    service_ranges: tuple[Cidr, ...]
+    blocks: tuple[Prefix, ...]
+    service_routes: tuple[Prefix, ...]
+    service_ranges: tuple[Prefix, ...]
     pools: tuple[BgpPool, ...]
     communities: tuple[Communities, ...]
     log_level: str
@@ -133,7 +133,7 @@ def _communities(config: Mapping[str, Any]) -> tuple[Communities, ...]:
     found = []
     for advertisement in config.get("prefixAdvertisements") or ():
         try:
-            cidr = Cidr.parse(str(advertisement.get("cidr")))
+            cidr = read_cidr(str(advertisement.get("cidr")))
         except UsageError:
             continue
         values = []

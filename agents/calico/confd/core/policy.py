@@ -27,13 +27,14 @@ from podwire.agents.bird.core.filters.language import (
     Reject,
     Set,
 )
-from podwire.agents.calico.confd.core.route_filters import filter_rules, function_name, net
+from podwire.agents.bird.core.net import Net
+from podwire.agents.calico.confd.core.route_filters import filter_rules, function_name
 
 if TYPE_CHECKING:
     from podwire.agents.bird.core.filters.language import Condition, Statement
     from podwire.agents.calico.confd.core.peering import Peer
     from podwire.agents.calico.confd.core.plan import BgpPlan
-    from podwire.agents.calico.resources.net import Cidr
+    from podwire.emulator.net.addr import Prefix
 
 TUNNEL: Final = "tunl0"
 NEVER: Final = "Never"
@@ -45,14 +46,14 @@ COMMUNITIES_FUNCTION: Final = "apply_communities"
 _OVERLAY_DEVICES: Final = ("*.cali", "*.calico")
 
 
-def inside(cidr: Cidr) -> NetIn:
+def inside(cidr: Prefix) -> NetIn:
     """``net ~ C``."""
-    return NetIn((NetPattern.inside(net(cidr)),))
+    return NetIn((NetPattern.inside(Net.of(cidr)),))
 
 
-def exactly(cidr: Cidr) -> NetIn:
+def exactly(cidr: Prefix) -> NetIn:
     """``net = C``."""
-    return NetIn((NetPattern.exactly(net(cidr)),))
+    return NetIn((NetPattern.exactly(Net.of(cidr)),))
 
 
 def communities(plan: BgpPlan) -> tuple[Statement, ...]:
@@ -102,7 +103,7 @@ def kernel_export(plan: BgpPlan) -> tuple[Statement, ...]:
         if pool.vxlan_mode != NEVER:
             body = (Reject(),)
         elif pool.ipip_mode == "CrossSubnet":
-            near = All((Defined(Attr.NEXT_HOP), NextHopIn((net(plan.node.network),))))
+            near = All((Defined(Attr.NEXT_HOP), NextHopIn((Net.of(plan.node.network),))))
             body = (
                 If(near, (Set(Attr.KRT_TUNNEL, ""),), (Set(Attr.KRT_TUNNEL, TUNNEL),)),
                 Accept(),

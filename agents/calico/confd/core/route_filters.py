@@ -31,8 +31,8 @@ from podwire.agents.bird.core.filters.language import (
     Source,
     SourceIn,
 )
-from podwire.agents.bird.core.net import Afi, Net
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.bird.core.net import Net
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
 
@@ -45,11 +45,6 @@ if TYPE_CHECKING:
 _MAX_NAME: Final = 64
 # LOCAL_PREF of priority 0: the smallest priority is the best, as is the largest LOCAL_PREF.
 _LOCAL_PREF_OF_0: Final = 2**31 - 1
-
-
-def net(cidr: Cidr) -> Net:
-    """Convert a network into the speaker's type."""
-    return Net(Afi.IPV4 if cidr.version == 4 else Afi.IPV6, cidr.network, cidr.length)
 
 
 def function_name(name: str, direction: str) -> str:
@@ -132,7 +127,7 @@ def _as_numbers(values: Any) -> tuple[int, ...]:
 
 
 def _net_condition(rule: Mapping[str, Any]) -> Condition:
-    cidr = net(Cidr.parse(str(rule["cidr"])))
+    cidr = Net.of(read_cidr(str(rule["cidr"])))
     operator = rule.get("matchOperator") or "In"
     if operator in ("Equal", "NotEqual"):
         pattern = NetPattern.exactly(cidr)

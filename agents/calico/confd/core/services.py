@@ -8,8 +8,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Addr, Prefix, ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -35,8 +36,8 @@ class Service:
 class Announced:
     """``routes`` are announced; ``ranges`` are never written to the node's routing table."""
 
-    routes: tuple[Cidr, ...]
-    ranges: tuple[Cidr, ...]
+    routes: tuple[Prefix, ...]
+    ranges: tuple[Prefix, ...]
 
 
 def wants_services(config: Mapping[str, Any]) -> bool:
@@ -113,11 +114,11 @@ def announced(
     return Announced(tuple(sorted(routes)), ranges)
 
 
-def _cidrs(blocks: Any) -> tuple[Cidr, ...]:
+def _cidrs(blocks: Any) -> tuple[Prefix, ...]:
     found = []
     for block in blocks or ():
         try:
-            cidr = Cidr.parse(str(block.get("cidr")))
+            cidr = read_cidr(str(block.get("cidr")))
         except UsageError:
             continue
         if cidr.version == 4:
@@ -125,15 +126,15 @@ def _cidrs(blocks: Any) -> tuple[Cidr, ...]:
     return tuple(found)
 
 
-def _address(text: str) -> Ip | None:
+def _address(text: str) -> Addr | None:
     try:
-        ip = Ip.parse(text)
+        ip = read_ip(text)
     except UsageError:
         return None
-    return ip if ip.version == 4 else None
+    return ip if ip_version(ip) == 4 else None
 
 
-def _inside(addresses: Iterable[str], ranges: Iterable[Cidr]) -> list[Cidr]:
+def _inside(addresses: Iterable[str], ranges: Iterable[Prefix]) -> list[Prefix]:
     allowed = tuple(ranges)
     found = [ip for ip in map(_address, addresses) if ip is not None]
-    return [Cidr.of(ip, 32) for ip in found if any(cidr.contains(ip) for cidr in allowed)]
+    return [Prefix.of(ip, 32) for ip in found if any(ip in cidr for cidr in allowed)]

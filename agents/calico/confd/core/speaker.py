@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
@@ -23,10 +22,10 @@ from podwire.agents.bird.core.config import (
     StaticConfig,
     StaticRoute,
 )
+from podwire.agents.bird.core.net import Net
 from podwire.agents.calico.confd.core.policy import export_filter, import_filter, kernel_filter
-from podwire.agents.calico.confd.core.route_filters import net
-from podwire.agents.calico.resources.net import Cidr
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -93,9 +92,9 @@ def speaker_config(
 
 
 def _whole(plan: BgpPlan, sessions: tuple[BgpConfig, ...], recovery_wait_s: float) -> SpeakerConfig:
-    static = tuple(StaticRoute(net(cidr)) for cidr in static_blackholes(plan))
+    static = tuple(StaticRoute(Net.of(cidr)) for cidr in static_blackholes(plan))
     reachable = tuple(
-        StaticRoute(net(Cidr(4, peer.ip, 32)), via=peer.reachable_by.to_bytes(4, "big"))
+        StaticRoute(Net.of(Prefix(peer.ip, 32)), via=peer.reachable_by.to_bytes(4, "big"))
         for peer in plan.peers
         if peer.reachable_by is not None
     )
@@ -120,7 +119,7 @@ def _whole(plan: BgpPlan, sessions: tuple[BgpConfig, ...], recovery_wait_s: floa
     )
 
 
-def static_blackholes(plan: BgpPlan) -> tuple[Cidr, ...]:
+def static_blackholes(plan: BgpPlan) -> tuple[Prefix, ...]:
     """Own blocks and service ranges; not blocks of one address, which would hide their pod."""
     blocks = tuple(block for block in plan.blocks if block.length < 32)
     return tuple(dict.fromkeys((*blocks, *plan.service_routes)))
@@ -134,8 +133,8 @@ def direct_interfaces(plan: BgpPlan) -> tuple[str, ...]:
 def cluster_id(text: str) -> int:
     """Parse a route reflector's cluster ID, written as an address; raises UsageError."""
     try:
-        return int(ipaddress.IPv4Address(text))
-    except ValueError:
+        return parse_ip(text)
+    except UsageError:
         raise UsageError(f"routeReflectorClusterID: {text!r} is not an IPv4 address") from None
 
 

@@ -19,10 +19,11 @@ from podwire.agents.calico.resources.kinds import (
     parse_key,
     spec_of,
 )
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.agents.calico.resources.validation.resource import checked
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -42,7 +43,7 @@ class BgpNode:
 
     name: str
     ip: int
-    network: Cidr
+    network: Prefix
     as_number: int | None = None
     cluster_id: str = ""
     labels: Mapping[str, str] = field(default_factory=dict)
@@ -52,7 +53,7 @@ class BgpNode:
 class BgpPool:
     """The fields of an IPPool that routes depend on; modes are Always, CrossSubnet, Never."""
 
-    cidr: Cidr
+    cidr: Prefix
     ipip_mode: str
     vxlan_mode: str
     disable_export: bool
@@ -69,7 +70,7 @@ class State:
     filters: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     pools: tuple[BgpPool, ...] = ()
     # IPAM blocks by host; see ``owned_blocks``.
-    blocks: Mapping[str, tuple[Cidr, ...]] = field(default_factory=dict)
+    blocks: Mapping[str, tuple[Prefix, ...]] = field(default_factory=dict)
     problems: tuple[str, ...] = ()
 
     @property
@@ -109,7 +110,7 @@ class _Known(NamedTuple):
 _NOTHING: Final = _Known("", "", None, "")
 
 
-def read_state(items: Iterable[KVPair], owned: Mapping[str, tuple[Cidr, ...]]) -> State:
+def read_state(items: Iterable[KVPair], owned: Mapping[str, tuple[Prefix, ...]]) -> State:
     """Parse stored resources into a State; ``owned`` is the result of ``owned_blocks``."""
     found = {kvp.key: kvp for kvp in items}
     reader = StateReader()
@@ -152,7 +153,7 @@ class StateReader:
                 self._known[key] = now
         return news
 
-    def read(self, owned: Mapping[str, tuple[Cidr, ...]]) -> State:
+    def read(self, owned: Mapping[str, tuple[Prefix, ...]]) -> State:
         """The current State; ``owned`` are the blocks of hosts."""
         of: dict[str, dict[str, Any]] = {kind: {} for kind in _KINDS}
         for each in self._known.values():
@@ -203,11 +204,11 @@ def _node(resource: Resource) -> BgpNode | None:
     if not bgp.get("ipv4Address"):
         return None
     text, _, length = str(bgp["ipv4Address"]).partition("/")
-    ip = Ip.parse(text)
+    ip = read_ip(text)
     return BgpNode(
         name_of(resource),
-        ip.value,
-        Cidr.of(ip, int(length or 32)),
+        ip,
+        Prefix.of(ip, int(length or 32)),
         parse_as(bgp.get("asNumber")) or None,
         str(bgp.get("routeReflectorClusterID") or ""),
         labels_of(resource),
@@ -216,7 +217,7 @@ def _node(resource: Resource) -> BgpNode | None:
 
 def _pool(resource: Resource) -> BgpPool | None:
     spec = spec_of(resource)
-    cidr = Cidr.parse(str(spec["cidr"]))
+    cidr = read_cidr(str(spec["cidr"]))
     if cidr.version != 4:
         return None
     export = bool(spec.get("disableBGPExport"))
@@ -239,13 +240,13 @@ def confirmed_claims(items: Iterable[KVPair]) -> tuple[Affinity, ...]:
 
 
 def owned_blocks(
-    claims: Iterable[Affinity], blocks: Mapping[Cidr, Any]
-) -> dict[str, tuple[Cidr, ...]]:
+    claims: Iterable[Affinity], blocks: Mapping[Prefix, Any]
+) -> dict[str, tuple[Prefix, ...]]:
     """The blocks of each host, if affinity and block agree; ``blocks`` are stored values.
 
     The affinity alone is not enough: if two nodes announce one block, its pods are unreachable.
     """
-    owned: dict[str, tuple[Cidr, ...]] = {}
+    owned: dict[str, tuple[Prefix, ...]] = {}
     for claim in claims:
         block = blocks.get(claim.cidr)
         if isinstance(block, dict) and block.get("affinity") == f"host:{claim.host}":

@@ -12,8 +12,9 @@ from podwire.agents.calico.ctl.core.tables import box
 from podwire.agents.calico.ipam.core.block import AllocationBlock, ReleaseOptions
 from podwire.agents.calico.ipam.core.model import HANDLE_PREFIX, block_of_key
 from podwire.agents.calico.resources.errors import DatastoreError
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Addr, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -68,7 +69,7 @@ def _share(count: int, total: int) -> str:
 
 def borrowed_table(found: Borrowed) -> str:
     """``ipam show --show-borrowed``."""
-    out = box(_BORROWED, [tuple(map(str, row)) for row in found.rows])
+    out = box(_BORROWED, [(format_ip(row.ip), *map(str, row[1:])) for row in found.rows])
     if found.unclassified:
         out += (
             f"\nNote: found {found.unclassified} IP allocations without an explicit node "
@@ -89,11 +90,11 @@ def configuration_table(config: IpamConfig) -> str:
     )
 
 
-def holder_text(ip: Ip, holder: Attribute | None) -> str:
+def holder_text(ip: Addr, holder: Attribute | None) -> str:
     """``ipam show --ip``; None: the address is free."""
     if holder is None:
-        return f"{ip} is not assigned\n"
-    out = f"IP {ip} is in use\n"
+        return f"{format_ip(ip)} is not assigned\n"
+    out = f"IP {format_ip(ip)} is in use\n"
     if not holder.secondary:
         return out + "No attributes defined\n"
     return (
@@ -117,7 +118,7 @@ def check_lines(report: CheckReport, *, show_all: bool, show_problems: bool) -> 
         yield f" IPAM block {block.cidr} affinity={block.affinity}:"
         for each in report.allocations if show_all else ():
             if each.block == block.cidr:
-                yield f"  {each.ip} allocated; attrs {_attributes(each)}"
+                yield f"  {format_ip(each.ip)} allocated; attrs {_attributes(each)}"
     yield f"IPAM blocks record {len(report.allocations)} allocations."
     yield ""
     yield "Loading all IPAM pools..."
@@ -150,25 +151,25 @@ def _belonging(report: CheckReport, kind: str) -> Iterator[str]:
     for ip, owners in report.owners:
         for owner in owners:
             if owner.startswith(kind):
-                yield f"  {ip} belongs to {owner}"
+                yield f"  {format_ip(ip)} belongs to {owner}"
 
 
 def _findings(report: CheckReport, *, show_all: bool, show_problems: bool) -> Iterator[str]:
     owners = dict(report.owners)
     yield "Scanning for IPs that are allocated but not actually in use..."
     for each in report.leaked if show_problems else ():
-        yield f"  {each.ip} leaked; attrs {_attributes(each)}"
+        yield f"  {format_ip(each.ip)} leaked; attrs {_attributes(each)}"
     yield f"Found {len(report.leaked)} IPs that are allocated in IPAM but not actually in use."
     yield "Scanning for IPs that are in use by a workload or node but not allocated in IPAM..."
     if show_problems:
         for ip, _ in report.double_owners:
-            yield f"  {ip} has multiple owners."
+            yield f"  {format_ip(ip)} has multiple owners."
         for ip in report.outside_pools:
             for owner in owners[ip]:
-                yield f"  {ip} in use by {owner} is not in any active IP pool."
+                yield f"  {format_ip(ip)} in use by {owner} is not in any active IP pool."
         for ip in report.unallocated:
             for owner in owners[ip]:
-                who = f"{ip} in use by {owner}"
+                who = f"{format_ip(ip)} in use by {owner}"
                 yield f"  {who} and in active IPAM pool but has no IPAM allocation."
     yield f"Found {len(report.outside_pools)} in-use IPs that are not in active IP pools."
     yield (
@@ -205,7 +206,7 @@ def report_text(
     report: CheckReport, found: Sequence[KVPair], cluster: Resource, version: str
 ) -> str:
     """``ipam check -o``: JSON of all allocations and leaked handles."""
-    sequences: dict[Ip, int] = {}
+    sequences: dict[Addr, int] = {}
     revisions: dict[str, int] = {}
     for kvp in found:
         if block_of_key(kvp.key) is not None:
@@ -217,7 +218,7 @@ def report_text(
     allocations: dict[str, list[dict[str, Any]]] = {}
     for each in report.allocations:
         known = each.attribute.secondary or {}
-        value: dict[str, Any] = {"ip": str(each.ip)}
+        value: dict[str, Any] = {"ip": format_ip(each.ip)}
         if each.handle:
             value["handle"] = each.handle
         value["sequenceNumber"] = sequences[each.ip]
@@ -229,7 +230,7 @@ def report_text(
         if each.borrowed:
             value["borrowed"] = True
         value["owners"] = list(owners[each.ip]) if each.ip in owners else None
-        allocations.setdefault(str(each.ip), []).append(value)
+        allocations.setdefault(format_ip(each.ip), []).append(value)
     spec = cluster["spec"]
     document: dict[str, Any] = {
         "version": version,
@@ -306,7 +307,7 @@ def merge_reports(reports: Iterable[dict[str, Any]]) -> Leaks:
                 continue
             number = each.get("sequenceNumber")
             sequence = number if isinstance(number, int) else None
-            ips[ip] = ReleaseOptions(Ip.parse(ip), str(each.get("handle") or ""), sequence)
+            ips[ip] = ReleaseOptions(read_ip(ip), str(each.get("handle") or ""), sequence)
         handles: dict[str, LeakedHandle] = {}
         for each in report.get("leakedHandles") or ():
             handle = LeakedHandle(str(each.get("ID")), str(each.get("Revision")))

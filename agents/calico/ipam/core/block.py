@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.calico.ipam.core.model import block_key
 from podwire.agents.calico.resources.errors import ParsingError, UpdateConflictError
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import Addr, Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,7 +36,7 @@ class Attribute(NamedTuple):
 class ReleaseOptions:
     """One address to release; it fails if a given handle or sequence number does not match."""
 
-    address: Ip
+    address: Addr
     handle: str = ""
     sequence_number: int | None = None
 
@@ -43,7 +44,7 @@ class ReleaseOptions:
 class Released(NamedTuple):
     """The result of a release: addresses that were free already, and counts for each handle."""
 
-    unallocated: tuple[Ip, ...]
+    unallocated: tuple[Addr, ...]
     by_handle: dict[str, int]
 
 
@@ -56,7 +57,7 @@ class AllocationBlock:
     write; ``sequence_numbers`` has, for each assigned ordinal, the value at its assignment.
     """
 
-    cidr: Cidr
+    cidr: Prefix
     affinity: str | None
     allocations: list[int | None]
     unallocated: list[int]
@@ -67,7 +68,7 @@ class AllocationBlock:
     affinity_claim_time: str | None = None
 
     @classmethod
-    def new(cls, cidr: Cidr, affinity: str, *, now_ns: int, claim_time: str) -> AllocationBlock:
+    def new(cls, cidr: Prefix, affinity: str, *, now_ns: int, claim_time: str) -> AllocationBlock:
         """An empty block claimed by ``host:<node>``."""
         return cls(
             cidr,
@@ -85,7 +86,7 @@ class AllocationBlock:
     def from_value(cls, value: Any) -> AllocationBlock:
         """Read a stored block; raises ParsingError."""
         try:
-            cidr = Cidr.parse(value["cidr"])
+            cidr = read_cidr(value["cidr"])
             affinity = value.get("affinity")
             if affinity is None and value.get("hostAffinity"):
                 # Clients before 1.2 stored only the host's name.
@@ -155,33 +156,39 @@ class AllocationBlock:
         """The number of addresses that can be assigned."""
         if not reserved.overlaps(self.cidr):
             return len(self.unallocated)
-        return sum(not reserved.contains(self.cidr.ip(ordinal)) for ordinal in self.unallocated)
+        return sum(not reserved.contains(self.cidr.host(ordinal)) for ordinal in self.unallocated)
 
-    def holder(self, ip: Ip) -> Attribute | None:
+    def ordinal(self, ip: Addr) -> int:
+        """Return the offset of an address in the block; raises UsageError if it is outside."""
+        if ip not in self.cidr:
+            raise UsageError(f"IP {format_ip(ip)} not in block {self.cidr}")
+        return ip - self.cidr.network
+
+    def holder(self, ip: Addr) -> Attribute | None:
         """The attributes of an address, None if it is free; UsageError if outside the block."""
-        index = self.allocations[self.cidr.ordinal(ip)]
+        index = self.allocations[self.ordinal(ip)]
         return None if index is None or self.attributes is None else self.attributes[index]
 
-    def held(self) -> list[tuple[Ip, Attribute, int]]:
+    def held(self) -> list[tuple[Addr, Attribute, int]]:
         """Every assigned address with its attributes and sequence number, ascending."""
         attributes = self.attributes or []
         return [
-            (self.cidr.ip(ordinal), attributes[index], self.sequence_numbers.get(ordinal, 0))
+            (self.cidr.host(ordinal), attributes[index], self.sequence_numbers.get(ordinal, 0))
             for ordinal, index in enumerate(self.allocations)
             if index is not None
         ]
 
-    def ips_by_handle(self, handle: str) -> list[Ip]:
+    def ips_by_handle(self, handle: str) -> list[Addr]:
         """The addresses of a handle, ascending."""
         return [ip for ip, attribute, _ in self.held() if attribute.handle_id == handle]
 
     # Changing ----------------------------------------------------------------------------------
 
-    def prefer(self, ip: Ip | None) -> None:
+    def prefer(self, ip: Addr | None) -> None:
         """Assign this address next, if it is free here."""
-        if ip is not None and self.cidr.contains(ip) and self.cidr.ordinal(ip) in self.unallocated:
-            self.unallocated.remove(self.cidr.ordinal(ip))
-            self.unallocated.insert(0, self.cidr.ordinal(ip))
+        if ip is not None and ip in self.cidr and self.ordinal(ip) in self.unallocated:
+            self.unallocated.remove(self.ordinal(ip))
+            self.unallocated.insert(0, self.ordinal(ip))
 
     def auto_assign(
         self,
@@ -189,16 +196,16 @@ class AllocationBlock:
         handle: str | None,
         secondary: dict[str, str] | None,
         reserved: Reservations,
-    ) -> list[Ip]:
+    ) -> list[Addr]:
         """Assign up to ``count`` addresses from the queue's head, but no reserved ones."""
-        taken: list[Ip] = []
+        taken: list[Addr] = []
         left: list[int] = []
         index = -1
         for at, ordinal in enumerate(self.unallocated):
             if len(taken) >= count:
                 left.extend(self.unallocated[at:])
                 break
-            ip = self.cidr.ip(ordinal)
+            ip = self.cidr.host(ordinal)
             if reserved.contains(ip):
                 left.append(ordinal)
                 continue
@@ -210,9 +217,9 @@ class AllocationBlock:
         self.unallocated = left
         return taken
 
-    def assign(self, ip: Ip, handle: str | None, secondary: dict[str, str] | None) -> bool:
+    def assign(self, ip: Addr, handle: str | None, secondary: dict[str, str] | None) -> bool:
         """Assign one address; returns False if it is in use."""
-        ordinal = self.cidr.ordinal(ip)
+        ordinal = self.ordinal(ip)
         if self.allocations[ordinal] is not None:
             return False
         self.allocations[ordinal] = self._attribute(handle, secondary)
@@ -226,15 +233,15 @@ class AllocationBlock:
         A repeated address counts once, with its last options.
         """
         unique = {each.address: each for each in options}
-        unallocated: list[Ip] = []
+        unallocated: list[Addr] = []
         ordinals: list[int] = []
         by_handle: dict[str, int] = {}
         for ip, each in unique.items():
-            ordinal = self.cidr.ordinal(ip)
+            ordinal = self.ordinal(ip)
             stored = self.sequence_numbers.get(ordinal, 0)
             if each.sequence_number is not None and each.sequence_number != stored:
                 raise UpdateConflictError(
-                    str(ip),
+                    format_ip(ip),
                     f"the given sequence number ({each.sequence_number}) does not match ({stored}) "
                     "when attempting to release IP",
                 )
@@ -244,7 +251,7 @@ class AllocationBlock:
                 continue
             if each.handle and each.handle.split("\r")[0] != attribute.handle_id:
                 raise UpdateConflictError(
-                    str(ip),
+                    format_ip(ip),
                     f"the given handle ({each.handle}) does not match ({attribute.handle_id}) "
                     "when attempting to release IP",
                 )
@@ -257,9 +264,7 @@ class AllocationBlock:
     def release_by_handle(self, handle: str) -> int:
         """Release the addresses of a handle; returns their number."""
         ordinals = [
-            self.cidr.ordinal(ip)
-            for ip, attribute, _ in self.held()
-            if attribute.handle_id == handle
+            self.ordinal(ip) for ip, attribute, _ in self.held() if attribute.handle_id == handle
         ]
         self._free(ordinals)
         return len(ordinals)

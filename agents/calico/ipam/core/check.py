@@ -12,15 +12,15 @@ from podwire.agents.calico.ipam.core.block import AllocationBlock
 from podwire.agents.calico.ipam.core.model import HANDLE_PREFIX, block_of_key
 from podwire.agents.calico.ipam.core.pools import read_pools
 from podwire.agents.calico.resources.kinds import name_of, parse_key, spec_of
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.calico.ipam.core.block import Attribute
-    from podwire.agents.calico.resources.net import Cidr
     from podwire.agents.calico.store.datastore import KVPair
+    from podwire.emulator.net.addr import Addr, Prefix
 
 # What ``check`` needs from the datastore.
 PREFIXES = (
@@ -35,17 +35,17 @@ PREFIXES = (
 class BlockLine(NamedTuple):
     """One block; ``affinity`` is ``<none>`` for a block without a host."""
 
-    cidr: Cidr
+    cidr: Prefix
     affinity: str
 
 
 class Allocation(NamedTuple):
     """One assigned address."""
 
-    ip: Ip
+    ip: Addr
     handle: str
     attribute: Attribute
-    block: Cidr
+    block: Prefix
     # Whether it is used on another node than the block's.
     borrowed: bool
 
@@ -61,16 +61,16 @@ class CheckReport:
 
     blocks: tuple[BlockLine, ...]
     allocations: tuple[Allocation, ...]
-    active_pools: tuple[Cidr, ...]
+    active_pools: tuple[Prefix, ...]
     node_ips: int
     workload_ips: int
     # (node, allocations), most first.
     by_node: tuple[tuple[str, int], ...]
     # Addresses in use and who uses them: ``Node(name)``, ``Workload(namespace/name)``.
-    owners: tuple[tuple[Ip, tuple[str, ...]], ...]
+    owners: tuple[tuple[Addr, tuple[str, ...]], ...]
     leaked: tuple[Allocation, ...]
-    outside_pools: tuple[Ip, ...]
-    unallocated: tuple[Ip, ...]
+    outside_pools: tuple[Addr, ...]
+    unallocated: tuple[Addr, ...]
     leaked_handles: tuple[str, ...]
     good_handles: int
     missing_handles: tuple[str, ...]
@@ -86,7 +86,7 @@ class CheckReport:
         )
 
     @property
-    def double_owners(self) -> tuple[tuple[Ip, tuple[str, ...]], ...]:
+    def double_owners(self) -> tuple[tuple[Addr, tuple[str, ...]], ...]:
         """Addresses with more than one user, which IPAM must never cause."""
         return tuple(each for each in self.owners if len(each[1]) > 1)
 
@@ -122,7 +122,7 @@ def check(found: Iterable[KVPair]) -> CheckReport:
     active = [pool.cidr for pool in read_pools(pools) if not pool.disabled]
     allocated = {each.ip for each in allocations}
     unrecorded = [ip for ip in sorted(owners) if ip not in allocated]
-    in_pools = [ip for ip in unrecorded if any(cidr.contains(ip) for cidr in active)]
+    in_pools = [ip for ip in unrecorded if any(ip in cidr for cidr in active)]
     used_handles = {each.handle for each in allocations if each.handle}
     counts: dict[str, int] = {}
     for each in allocations:
@@ -157,8 +157,8 @@ def _allocations(blocks: Iterable[AllocationBlock]) -> list[Allocation]:
 
 def _owners(
     nodes: Iterable[KVPair], endpoints: Iterable[KVPair]
-) -> tuple[dict[Ip, list[str]], int, int]:
-    owners: dict[Ip, list[str]] = {}
+) -> tuple[dict[Addr, list[str]], int, int]:
+    owners: dict[Addr, list[str]] = {}
     counts = [0, 0]
     for kvp in nodes:
         for text in tunnel_addresses(spec_of(kvp.value)):
@@ -185,9 +185,9 @@ def tunnel_addresses(spec: dict[str, Any]) -> list[str]:
     return [str(text) for text in named if text]
 
 
-def _record(owners: dict[Ip, list[str]], text: str, who: str) -> int:
+def _record(owners: dict[Addr, list[str]], text: str, who: str) -> int:
     try:
-        ip = Ip.parse(text)
+        ip = read_ip(text)
     except UsageError:
         return 0
     owners.setdefault(ip, []).append(who)

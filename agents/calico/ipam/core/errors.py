@@ -8,7 +8,7 @@ from podwire.agents.calico.resources.errors import DatastoreError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.ipam.core.view import Assignments
-    from podwire.agents.calico.resources.net import Cidr
+    from podwire.emulator.net.addr import Prefix
 
 MAX_RETRIES_TEXT = "Max retries hit - excessive concurrent IPAM requests"
 
@@ -28,12 +28,12 @@ class BlockLimitError(IpamError):
 class ClaimConflictError(IpamError):
     """A block belongs to another host."""
 
-    def __init__(self, cidr: Cidr) -> None:
+    def __init__(self, cidr: Prefix) -> None:
         super().__init__(f"{cidr} already claimed by another host")
 
 
 class BlockNotEmptyError(IpamError):
     """A block still has assigned addresses."""
 
-    def __init__(self, cidr: Cidr) -> None:
+    def __init__(self, cidr: Prefix) -> None:
         super().__init__(f"block '{cidr}' is not empty")

@@ -9,11 +9,12 @@ import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.store.datastore import KVPair
+    from podwire.emulator.net.addr import Prefix
 
 ROOT: Final = "/calico/ipam/v2/"
 CONFIG_KEY: Final = f"{ROOT}config"
@@ -29,11 +30,11 @@ _BLOCK: Final = re.compile(r"/calico/ipam/v2/assignment/ipv[46]/block/([^/]+)")
 _AFFINITY: Final = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv[46]/block/([^/]+)")
 
 
-def _cidr_text(cidr: Cidr) -> str:
+def _cidr_text(cidr: Prefix) -> str:
     return str(cidr).replace("/", "-")
 
 
-def block_key(cidr: Cidr) -> str:
+def block_key(cidr: Prefix) -> str:
     """The key of a block."""
     return f"{BLOCK_PREFIX}ipv{cidr.version}/block/{_cidr_text(cidr)}"
 
@@ -43,7 +44,7 @@ def block_prefix(version: int) -> str:
     return f"{BLOCK_PREFIX}ipv{version}/block/"
 
 
-def affinity_key(host: str, cidr: Cidr) -> str:
+def affinity_key(host: str, cidr: Prefix) -> str:
     """The key of a host's affinity to a block."""
     return f"{affinity_prefix(host, cidr.version)}{_cidr_text(cidr)}"
 
@@ -63,23 +64,23 @@ def handle_key(handle: str) -> str:
     return f"{HANDLE_PREFIX}{handle}"
 
 
-def block_of_key(key: str) -> Cidr | None:
+def block_of_key(key: str) -> Prefix | None:
     """The block of a key, None for other keys."""
     match = _BLOCK.fullmatch(key)
     return _cidr(match.group(1)) if match else None
 
 
-def affinity_of_key(key: str) -> tuple[str, Cidr] | None:
+def affinity_of_key(key: str) -> tuple[str, Prefix] | None:
     """The host and block of an affinity's key, None for other keys."""
     match = _AFFINITY.fullmatch(key)
     cidr = _cidr(match.group(2)) if match else None
     return (match.group(1), cidr) if match and cidr else None
 
 
-def _cidr(text: str) -> Cidr | None:
+def _cidr(text: str) -> Prefix | None:
     address, _, length = text.rpartition("-")
     try:
-        return Cidr.parse(f"{address}/{length}")
+        return read_cidr(f"{address}/{length}")
     except UsageError:
         return None
 
@@ -88,7 +89,7 @@ class Affinity(NamedTuple):
     """A host's affinity to a block, as read."""
 
     host: str
-    cidr: Cidr
+    cidr: Prefix
     state: str
     kvp: KVPair
 
@@ -151,7 +152,7 @@ class Handle(NamedTuple):
         value = kvp.value if isinstance(kvp.value, dict) else {}
         return cls(kvp.key.removeprefix(HANDLE_PREFIX), dict(value.get("block") or {}), kvp)
 
-    def changed(self, cidr: Cidr, amount: int) -> dict[str, int]:
+    def changed(self, cidr: Prefix, amount: int) -> dict[str, int]:
         """The counts after adding ``amount`` (or less than 0) to one; zero counts are left out."""
         blocks = dict(self.blocks)
         count = blocks.get(str(cidr), 0) + amount

@@ -9,7 +9,7 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.calico.ipam.core.gorand import GoSource
-from podwire.agents.calico.resources.net import BITS, Cidr, Ip
+from podwire.emulator.net.addr import Addr, Prefix
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -31,27 +31,27 @@ def _start(seed: int, count: int) -> int:
     return GoSource(seed).below(count)
 
 
-def first_block(pool: Cidr, block_size: int, host: str, *, now_ns: int) -> int:
+def first_block(pool: Prefix, block_size: int, host: str, *, now_ns: int) -> int:
     """The index of the block a host tries first.
 
     If blocks have only one address, it is random: the seed is ``now_ns`` (Unix time in ns).
     """
     count = 1 << (block_size - pool.length)
-    if block_size == BITS[pool.version]:
+    if block_size == pool.width:
         return GoSource(now_ns).below(count)
     return _start(fnv1_32(host), count)
 
 
-def block_order(pool: Cidr, block_size: int, host: str, *, now_ns: int) -> Iterator[Cidr]:
+def block_order(pool: Prefix, block_size: int, host: str, *, now_ns: int) -> Iterator[Prefix]:
     """Every block of a pool, starting with the host's first one and wrapping at the end."""
     count = 1 << (block_size - pool.length)
-    shift = BITS[pool.version] - block_size
+    shift = pool.width - block_size
     start = first_block(pool, block_size, host, now_ns=now_ns)
     for step in range(count):
         index = (start + step) % count
-        yield Cidr(pool.version, pool.network + (index << shift), block_size)
+        yield Prefix(pool.network + (index << shift), block_size)
 
 
-def block_of(ip: Ip, block_size: int) -> Cidr:
+def block_of(ip: Addr, block_size: int) -> Prefix:
     """The block an address belongs to."""
-    return Cidr.of(ip, block_size)
+    return Prefix.of(ip, block_size)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.calico.resources.errors import DatastoreError
 from podwire.agents.calico.resources.kinds import name_of, spec_of
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.resources.selector import parse_selector
 from podwire.agents.calico.resources.validation.pool import default_pool_spec
 from podwire.emulator.base.errors import UsageError
@@ -18,13 +18,14 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.agents.calico.store.datastore import KVPair
+    from podwire.emulator.net.addr import Addr, Prefix
 
 
 class Pool(NamedTuple):
     """The fields of an IPPool that IPAM uses."""
 
     name: str
-    cidr: Cidr
+    cidr: Prefix
     block_size: int
     disabled: bool
     node_selector: str
@@ -54,7 +55,7 @@ def read_pools(found: Iterable[KVPair]) -> tuple[Pool, ...]:
         spec = dict(spec_of(kvp.value))
         default_pool_spec(spec)
         try:
-            cidr = Cidr.parse(spec["cidr"])
+            cidr = read_cidr(spec["cidr"])
             parse_selector(spec["nodeSelector"])
             parse_selector(spec.get("namespaceSelector") or "")
         except (UsageError, KeyError):
@@ -76,12 +77,12 @@ def read_pools(found: Iterable[KVPair]) -> tuple[Pool, ...]:
     return tuple(pools)
 
 
-def pool_of(pools: Iterable[Pool], ip: Ip) -> Pool | None:
+def pool_of(pools: Iterable[Pool], ip: Addr) -> Pool | None:
     """The pool an address belongs to."""
-    return next((pool for pool in pools if pool.cidr.contains(ip)), None)
+    return next((pool for pool in pools if ip in pool.cidr), None)
 
 
-def pool_of_block(pools: Iterable[Pool], block: Cidr) -> Pool | None:
+def pool_of_block(pools: Iterable[Pool], block: Prefix) -> Pool | None:
     """The pool a block belongs to."""
     return next((pool for pool in pools if pool.cidr.covers(block)), None)
 
@@ -94,7 +95,7 @@ def choose_pools(
     pools: Sequence[Pool],
     *,
     version: int,
-    requested: Sequence[Cidr],
+    requested: Sequence[Prefix],
     host: str,
     node_labels: Mapping[str, str],
     namespace_labels: Mapping[str, str] | None,
@@ -139,30 +140,30 @@ class Reservations:
 
     __slots__ = ("_cidrs",)
 
-    def __init__(self, cidrs: Iterable[Cidr] = ()) -> None:
+    def __init__(self, cidrs: Iterable[Prefix] = ()) -> None:
         self._cidrs = tuple(cidrs)
 
     @classmethod
     def read(cls, found: Iterable[KVPair]) -> Reservations:
         """Parse stored IPReservations; invalid networks are left out."""
-        cidrs: list[Cidr] = []
+        cidrs: list[Prefix] = []
         for kvp in found:
             spec = spec_of(kvp.value) if isinstance(kvp.value, dict) else {}
             for text in spec.get("reservedCIDRs") or ():
                 try:
-                    cidrs.append(Cidr.parse(text))
+                    cidrs.append(read_cidr(text))
                 except UsageError:
                     continue
         return cls(cidrs)
 
-    def contains(self, ip: Ip) -> bool:
+    def contains(self, ip: Addr) -> bool:
         """True for a reserved address."""
-        return any(cidr.contains(ip) for cidr in self._cidrs)
+        return any(ip in cidr for cidr in self._cidrs)
 
-    def covers(self, block: Cidr) -> bool:
+    def covers(self, block: Prefix) -> bool:
         """True if one reserved network contains the whole block."""
         return any(cidr.covers(block) for cidr in self._cidrs)
 
-    def overlaps(self, block: Cidr) -> bool:
+    def overlaps(self, block: Prefix) -> bool:
         """True if any address of a block is reserved."""
         return any(cidr.overlaps(block) for cidr in self._cidrs)

@@ -12,14 +12,14 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.ipam.core.block import AllocationBlock
     from podwire.agents.calico.ipam.ipam import PoolUtilization
-    from podwire.agents.calico.resources.net import Cidr, Ip
+    from podwire.emulator.net.addr import Addr, Prefix
 
 
 class UsageRow(NamedTuple):
     """One row of ``ipam show``; ``grouping`` is "IP Pool" or "Block"."""
 
     grouping: str
-    cidr: Cidr
+    cidr: Prefix
     total: int
     in_use: int
     free: int
@@ -28,9 +28,9 @@ class UsageRow(NamedTuple):
 class BorrowedRow(NamedTuple):
     """One row of ``ipam show --show-borrowed``."""
 
-    ip: Ip
+    ip: Addr
     borrowing_node: str
-    block: Cidr
+    block: Prefix
     block_owner: str
     type: str
     allocated_to: str

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.calico.ipam.core.pools import Pool, Reservations
-    from podwire.agents.calico.resources.net import Cidr, Ip
     from podwire.agents.calico.store.datastore import Write
+    from podwire.emulator.net.addr import Addr, Prefix
 
 # Blocks a host may own unless configured otherwise (libcalico-go ipam.go autoAssign).
 DEFAULT_MAX_BLOCKS: Final = 20
@@ -50,7 +50,7 @@ class View:
     node_labels: Mapping[str, str] | None
     affinities: tuple[Affinity, ...]
     handle: Handle | None
-    blocks: dict[Cidr, KVPair] = field(default_factory=dict)
+    blocks: dict[Prefix, KVPair] = field(default_factory=dict)
     guards: tuple[Write, ...] = ()
 
 
@@ -125,7 +125,7 @@ def max_blocks(config: IpamConfig, requested: int) -> int:
     return min(limits, default=DEFAULT_MAX_BLOCKS)
 
 
-def handle_write(handle_id: str, handle: Handle | None, cidr: Cidr, amount: int) -> Write | None:
+def handle_write(handle_id: str, handle: Handle | None, cidr: Prefix, amount: int) -> Write | None:
     """The write that adds ``amount`` to a handle's count for a block; None if none is needed."""
     if handle is None:
         if amount <= 0:
@@ -140,13 +140,13 @@ def handle_write(handle_id: str, handle: Handle | None, cidr: Cidr, amount: int)
 class Unclaimed(NamedTuple):
     """A free block to claim, or else the other hosts' empty blocks, which may be reclaimed."""
 
-    cidr: Cidr | None
+    cidr: Prefix | None
     empty: tuple[AllocationBlock, ...] = ()
 
 
 def find_unclaimed(
-    order: Iterable[Cidr],
-    existing: Mapping[Cidr, KVPair],
+    order: Iterable[Prefix],
+    existing: Mapping[Prefix, KVPair],
     reserved: Reservations,
     host: str,
 ) -> Unclaimed:
@@ -168,7 +168,7 @@ def find_unclaimed(
 
 
 def find_to_borrow(
-    order: Iterable[Cidr], existing: Mapping[Cidr, KVPair], reserved: Reservations
+    order: Iterable[Prefix], existing: Mapping[Prefix, KVPair], reserved: Reservations
 ) -> Candidate | None:
     """The first block in a host's order with free addresses, of any host."""
     for cidr in order:
@@ -187,9 +187,9 @@ class Assignments:
 
     requested: int
     version: int = 4
-    ips: list[Ip] = field(default_factory=list)
+    ips: list[Addr] = field(default_factory=list)
     # The block of each address.
-    blocks: list[Cidr] = field(default_factory=list)
+    blocks: list[Prefix] = field(default_factory=list)
     messages: list[str] = field(default_factory=list)
 
     def add_message(self, message: str) -> None:

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.calico.ipam.core.block import ReleaseOptions
+from podwire.emulator.net.addr import Addr, Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
     from podwire.agents.calico.ipam.core.block import AllocationBlock, Attribute
-    from podwire.agents.calico.resources.net import Cidr, Ip
 
 # spec.controllers.node.leakGracePeriod of KubeControllersConfiguration.
 LEAK_GRACE_S: Final = 900.0
@@ -54,13 +54,13 @@ class Garbage:
     pods: tuple[PodKey, ...]
     # Deleted nodes without any assigned address: all their blocks can be released.
     nodes: tuple[str, ...]
-    blocks: tuple[Cidr, ...]
+    blocks: tuple[Prefix, ...]
 
 
 class _Use(NamedTuple):
     """One assignment of an address; a later one has another sequence number."""
 
-    ip: Ip
+    ip: Addr
     handle: str
     sequence_number: int
 
@@ -72,7 +72,7 @@ class IpamGarbage:
         self._grace_s = grace_s
         self._suspected: dict[_Use, float] = {}
         # When a block was first seen empty, at which sequence number.
-        self._empty: dict[Cidr, tuple[float, int]] = {}
+        self._empty: dict[Prefix, tuple[float, int]] = {}
 
     def look(
         self,
@@ -139,14 +139,14 @@ class IpamGarbage:
 
     def _empty_blocks(
         self, blocks: Iterable[AllocationBlock], nodes: Collection[str], now: float
-    ) -> list[Cidr]:
+    ) -> list[Prefix]:
         """Blocks that were empty and unchanged for the grace period, but not a node's last one."""
         owned: dict[str, list[AllocationBlock]] = {}
         for block in blocks:
             if block.host in nodes:
                 owned.setdefault(block.host, []).append(block)
-        empty: dict[Cidr, tuple[float, int]] = {}
-        due: list[Cidr] = []
+        empty: dict[Prefix, tuple[float, int]] = {}
+        due: list[Prefix] = []
         for mine in owned.values():
             left = len(mine)
             for block in mine:
@@ -170,8 +170,8 @@ def _pod_of(attribute: Attribute) -> PodKey | None:
     return None
 
 
-def _is_used(ip: Ip, node: str, pod: PodFacts | None) -> bool:
+def _is_used(ip: Addr, node: str, pod: PodFacts | None) -> bool:
     """True if the pod is on the address's node and does not report another address."""
     if pod is None or (pod.node and pod.node != node):
         return False
-    return not pod.ips or str(ip) in pod.ips
+    return not pod.ips or format_ip(ip) in pod.ips

@@ -8,13 +8,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.calico.resources.net import Ip
+from podwire.agents.calico.resources.net import read_ip
 from podwire.agents.calico.resources.validation.fields import parse_as
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.resources.validation.fields import Fields
+    from podwire.emulator.net.addr import Addr
 
 _IP_PORT_V4: Final = re.compile(r"(\d+\.\d+\.\d+\.\d+):(\d+)")
 _IP_PORT_V6: Final = re.compile(r"\[([0-9a-fA-F:.]+)\]:(\d+)")
@@ -31,7 +32,7 @@ _U16: Final = 0xFFFF
 _U32: Final = 0xFFFFFFFF
 
 
-def split_peer(text: str) -> tuple[Ip, int]:
+def split_peer(text: str) -> tuple[Addr, int]:
     """A BGPPeer's ``peerIP``: address and port (0: the default); raises UsageError."""
     for form in (_IP_PORT_V4, _IP_PORT_V6):
         match = form.fullmatch(text)
@@ -39,8 +40,8 @@ def split_peer(text: str) -> tuple[Ip, int]:
             port = int(match.group(2))
             if not 0 < port <= _U16:
                 raise UsageError(f"invalid port in peerIP {text}")
-            return Ip.parse(match.group(1)), port
-    return Ip.parse(text), 0
+            return read_ip(match.group(1)), port
+    return read_ip(text), 0
 
 
 def check_bgp_peer(resource: Resource, fields: Fields) -> None:

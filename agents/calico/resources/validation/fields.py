@@ -6,9 +6,10 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.agents.calico.resources.selector import SelectorError, parse_selector
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -95,7 +96,7 @@ class Fields:
         if value in (None, ""):
             return
         try:
-            right = version in (0, Ip.parse(str(value)).version)
+            right = version in (0, ip_version(read_ip(str(value))))
         except UsageError:
             right = False
         if not right:
@@ -106,7 +107,7 @@ class Fields:
         if value in (None, ""):
             return
         try:
-            right = version in (0, Cidr.parse(str(value)).version)
+            right = version in (0, read_cidr(str(value)).version)
         except UsageError:
             right = False
         if not right:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -161,7 +161,7 @@ def _check_entity(side: str, entity: dict[str, Any], families: list[int], fields
     for field in ("nets", "notNets"):
         for net in fields.strings(f"{side}.{field.capitalize()}", entity.get(field)):
             try:
-                families.append(Cidr.parse(net).version)
+                families.append(read_cidr(net).version)
             except UsageError:
                 fields.tag("Nets", "omitempty,dive,net", net)
     for field in ("ports", "notPorts"):

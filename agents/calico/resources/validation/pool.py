@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.kinds import name_of
-from podwire.agents.calico.resources.net import Cidr, Ip
+from podwire.agents.calico.resources.net import read_cidr, read_ip
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.resources.validation.fields import Fields
+    from podwire.emulator.net.addr import Prefix
 
 MODES: Final = ("Always", "CrossSubnet", "Never")
 USES: Final = ("Workload", "Tunnel", "LoadBalancer")
@@ -24,10 +25,10 @@ DEFAULT_BLOCK_SIZE: Final = {4: 26, 6: 122}
 BLOCK_SIZES: Final = {4: (20, 32), 6: (116, 128)}
 _LINK_LOCAL: Final = {
     4: (
-        Cidr.parse("169.254.0.0/16"),
+        read_cidr("169.254.0.0/16"),
         "IPPool CIDR overlaps with IPv4 Link Local range 169.254.0.0/16",
     ),
-    6: (Cidr.parse("fe80::/10"), "IPPool CIDR overlaps with IPv6 Link Local range fe80::/10"),
+    6: (read_cidr("fe80::/10"), "IPPool CIDR overlaps with IPv6 Link Local range fe80::/10"),
 }
 
 
@@ -61,8 +62,8 @@ def check_ip_pool(resource: Resource, fields: Fields) -> None:
         fields.bad("IPPool.Spec.CIDR", "IPPool CIDR must be specified", None)
         return
     try:
-        cidr = Cidr.parse(str(text))
-        address = Ip.parse(str(text).partition("/")[0])
+        cidr = read_cidr(str(text))
+        address = read_ip(str(text).partition("/")[0])
     except UsageError:
         fields.bad("IPPool.Spec.CIDR", "IPPool CIDR must be a valid subnet", text)
         return
@@ -79,7 +80,7 @@ def check_ip_pool(resource: Resource, fields: Fields) -> None:
         fields.bad(
             "IPPool.Spec.IPIPMode", "IPIP is not supported on an IPv6 IP pool", spec["ipipMode"]
         )
-    if address.value != cidr.network:
+    if address != cidr.network:
         fields.bad("IPPool.Spec.CIDR", "IPPool CIDR is not strictly masked", text)
     link_local, reason = _LINK_LOCAL[cidr.version]
     if cidr.overlaps(link_local):
@@ -99,7 +100,7 @@ def check_ip_pool(resource: Resource, fields: Fields) -> None:
         fields.boolean(name, spec.get(name))
 
 
-def _check_sizes(spec: dict[str, Any], cidr: Cidr, fields: Fields) -> None:
+def _check_sizes(spec: dict[str, Any], cidr: Prefix, fields: Fields) -> None:
     size = spec["blockSize"]
     least, most = BLOCK_SIZES[cidr.version]
     if isinstance(size, bool) or not isinstance(size, int) or not least <= size <= most:
@@ -119,12 +120,12 @@ def _check_sizes(spec: dict[str, Any], cidr: Cidr, fields: Fields) -> None:
 
 def check_overlap(pool: Resource, others: Iterable[Resource]) -> None:
     """ValidationError if a new pool overlaps another one."""
-    cidr = Cidr.parse(pool["spec"]["cidr"])
+    cidr = read_cidr(pool["spec"]["cidr"])
     for other in others:
         if name_of(other) == name_of(pool):
             continue
         try:
-            overlap = Cidr.parse(other["spec"]["cidr"]).overlaps(cidr)
+            overlap = read_cidr(other["spec"]["cidr"]).overlaps(cidr)
         except (UsageError, KeyError, TypeError):
             continue
         if overlap:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, key_of_resource
-from podwire.agents.calico.resources.net import Cidr
+from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.resources.validation.bgp import (
     check_bgp_configuration,
     check_bgp_filter,
@@ -164,7 +164,7 @@ def _check_workload_endpoint(resource: Resource, fields: Fields) -> None:
             fields.ip(field[0].upper() + field[1:], nat.get(field) or "?")
     for network in fields.strings("IPNetworks", spec.get("ipNetworks")):
         try:
-            cidr = Cidr.parse(network, strict=True)
+            cidr = read_cidr(network, strict=True)
         except UsageError:
             fields.bad("IPNetworks", "invalid CIDR", network)
             continue
@@ -198,7 +198,7 @@ def _check_host_endpoint(resource: Resource, fields: Fields) -> None:
 def _check_nets(resource: Resource, fields: Fields) -> None:
     for net in fields.strings("Nets", resource["spec"].get("nets")):
         try:
-            Cidr.parse(net)
+            read_cidr(net)
         except UsageError:
             fields.bad("Nets", "failed to validate Field: Nets because of Tag: net ", net)
 
