@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.gateway.stack import Outside
+    from podwire.agents.node.gateway.stack import GatewayStack
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
@@ -32,7 +32,9 @@ if TYPE_CHECKING:
 class Links:
     """The links between a node and all other machines."""
 
-    def __init__(self, config: NodeConfig, env: RoleEnv, eth0: Underlay, outside: Outside) -> None:
+    def __init__(
+        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, outside: GatewayStack
+    ) -> None:
         self._own = config.name
         self._own_ip = config.ip
         # The API server and etcd have no names in DNS: a pod must not take them for its Services.

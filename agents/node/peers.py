@@ -1,12 +1,13 @@
-"""Where packets to other nodes go."""
+"""Keeps the peers of a node's link transport up to date."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import UsageError, WireError
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.topology import mac_of
+from podwire.emulator.net.wire import ipv4, marked_frame
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Peers:
-    """The nodes that the cluster reports, and guesses from their packets until then."""
+    """The machines that the cluster reports, and those learned from their packets before that."""
 
     def __init__(
         self,
@@ -37,9 +38,11 @@ class Peers:
         self._own = own
         # Names of nodes whose entry was removed.
         self._left: set[str] = set()
+        # The addresses of learned peers, by the source of their first datagram.
+        self._learned: dict[Address, int] = {}
 
     def change(self, up: list[UnderlayEntry], removed: list[UnderlayEntry]) -> None:
-        """Take over what was reported."""
+        """Apply reported changes."""
         for entry in removed:
             self._left.add(entry.name)
             self._env.log_event("node left", f"{entry.name} ({entry.ip})")
@@ -49,6 +52,8 @@ class Peers:
             if entry.name in self._left:
                 self._left.remove(entry.name)
                 self._env.log_event("node is back", f"{entry.name} ({entry.ip})")
+            if self._learned:
+                self._forget_learned(entry)
             try:
                 self._driver.set_peer(
                     entry.ip_number,
@@ -65,18 +70,37 @@ class Peers:
         peers = self._driver.peers()
         return next((peer.carrier[0] for peer in peers if format_ip(peer.ip) == ip), None)
 
-    def learn(self, source: Address, packet: bytes) -> None:
-        """Learn an unknown node's underlay address from its packet, as a switch does from a frame.
-
-        So a node that is joining gets replies.  Its VXLAN port is only a guess until the network
-        reports it.
-        """
-        ip = int.from_bytes(packet[12:16], "big")
+    def learn(self, source: Address, payload: bytes) -> None:
+        """Add the unknown sender of a datagram as a peer, so that a joining node gets replies."""
+        ip = _sender_of(payload)
+        config = self._config
         known = {*self._own, *(peer.ip for peer in self._driver.peers())}
-        if ip not in self._config.site or ip in known:
+        if ip not in config.site or ip in known:
             return
         host, port = source
         ports = self._driver.vxlan_port, self._driver.carrier_port
-        if self._config.shared_host:
-            ports = port, port
+        if config.shared_host:
+            # The VXLAN port of a machine that is not in the cluster file is unknown until reported.
+            planned = (each for each in (*config.nodes, *config.machines) if each.ip_number == ip)
+            ports = (
+                next((each.vxlan_port for each in planned if each.carrier_port == port), port),
+                port,
+            )
+        self._learned[host, ports[1]] = ip
         self._driver.set_peer(ip, host, *ports, mac=mac_of(ip))
+
+    def _forget_learned(self, entry: UnderlayEntry) -> None:
+        """Remove a peer that was learned under another of the reported machine's addresses."""
+        ip = self._learned.pop((entry.underlay, entry.carrier_port), entry.ip_number)
+        if ip != entry.ip_number and self.real_address(format_ip(ip)) == entry.underlay:
+            self._driver.del_peer(ip)
+
+
+def _sender_of(payload: bytes) -> int:
+    """Return the sending machine of a frame, or the source of a packet; 0 if it is invalid."""
+    if not payload.startswith(marked_frame.MARK):
+        return ipv4.source(payload) if ipv4.has_header(payload) else 0
+    try:
+        return marked_frame.parse(payload)[0]
+    except WireError:
+        return 0

@@ -1,36 +1,36 @@
-"""The part of the emulated physical network that is inside a node's process.
+"""The part of the emulated physical network that runs inside a node's process.
 
-``eth0`` is connected to a switch.  Behind its other ports are the remote nodes, reached through
-real sockets, and the ``outside`` kernel in the same process.  ``Segment`` is that switch: it
-delivers packets for ``outside`` directly and leaves the others to the underlay driver's sockets.
-For nodes of other subnets it also forwards packets like the gateway, through the same sockets.
-A remote node can have an address in common with ``outside``, which then takes only some TCP ports.
+``Segment`` sits between ``eth0`` and the link transport.  It delivers traffic for the gateway stack
+directly, and leaves traffic for remote machines to the transport.  It also routes packets to
+machines of other subnets, in place of the gateway.  A server can share the address of a remote
+machine; the gateway stack then receives only that server's TCP port.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket
-from podwire.emulator.net.stack.packet import TCP, UDP
-from podwire.emulator.net.wire import ipv4
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, vxlan_source_port
+from podwire.emulator.net.stack.packet import TCP
+from podwire.emulator.net.wire import ipv4, marked_frame, udp
+from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, Frame, is_group
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.net.stack.devices.underlay import Underlay
 
-_UDP_HEADER: Final = 8
-
 
 class Segment:
-    """Connects ``eth0`` with ``outside``; the underlay driver uses it in place of ``eth0``."""
+    """Connects ``eth0`` with the gateway stack's NIC; it is the link transport's device."""
 
-    def __init__(self, eth0: Underlay, outside: Underlay) -> None:
+    def __init__(self, eth0: Underlay, gateway: Underlay) -> None:
         self._eth0 = eth0
-        self._outside = outside
+        self._gateway = gateway
         self._local: set[int] = set()
-        self._shared: set[tuple[int, int]] = set()
+        # The TCP ports of servers, by the address of the remote machine.
+        self._shared: dict[int, set[int]] = {}
         self._remote: set[int] = set()
         self.receive_vxlan = eth0.receive_vxlan
         self.receive_carrier = eth0.receive_carrier
@@ -38,90 +38,114 @@ class Segment:
         self.takes_gso: Callable[[int], bool] = eth0.takes_gso
         eth0.takes_gso = lambda ip: ip in self._local or self.takes_gso(ip)
         self.send_now: Callable[[Egress | GsoPacket], bool] = eth0.send_now
-        eth0.send_now = lambda item: self._leaves(item) and self.send_now(item)
-        outside.takes_gso = lambda ip: True
+        eth0.send_now = lambda item: self._is_remote(item) and self.send_now(item)
+        eth0.gateway_mac = gateway.mac
+        gateway.table.all_send_frames = True
+        gateway.takes_gso = lambda ip: True
+        gateway.peer_set(eth0.machine_ip, eth0.mac)
 
-    def add_local(self, ip: int, mac: bytes) -> None:
-        """Add an address of ``outside``, so that ``eth0`` can resolve it by ARP."""
+    def add_local(self, ip: int) -> None:
+        """Add an address of the gateway stack."""
         self._local.add(ip)
-        self._eth0.peer_set(ip, mac)
+        self._eth0.peer_set(ip, self._gateway.mac)
 
     def add_server(self, ip: int, port: int, mac: bytes) -> None:
-        """Let ``outside`` answer at one TCP port of a remote node, whose MAC address is ``mac``."""
-        self._shared.add((ip, port))
+        """Send one TCP port of the remote machine with ``ip`` and ``mac`` to the gateway stack."""
+        self._shared.setdefault(ip, set()).add(port)
+        self._eth0.table.servers.add(ip)
         self._eth0.peer_set(ip, mac)
 
     def peer_set(self, ip: int, mac: bytes) -> None:
-        """Add a remote node."""
+        """Add a remote machine."""
         self._remote.add(ip)
         self._eth0.peer_set(ip, mac)
 
     def peer_del(self, ip: int) -> None:
-        """Remove a remote node."""
+        """Remove a remote machine."""
         self._remote.discard(ip)
-        if all(ip != shared for shared, _ in self._shared):
+        if ip not in self._shared:
             self._eth0.peer_del(ip)
 
     @property
     def egress(self) -> list[Egress | GsoPacket]:
-        """Packets from ``eth0`` for remote nodes; those for ``outside`` are delivered here."""
+        """What ``eth0`` sends to remote machines; the rest is delivered here."""
         pending = self._eth0.egress
-        if self._shared and pending:
-            leaving = []
-            for item in pending:
-                if self._is_for_server(item):
-                    _deliver(item, self._outside)
-                else:
-                    leaving.append(item)
-            pending[:] = leaving
-        if self._local and any(item.dst_ip in self._local for item in pending):
-            leaving = []
-            for item in pending:
-                if item.dst_ip in self._local:
-                    # The gateway and the relays have one MAC, so the packet may be for any of them.
-                    forwarded = self._forwarded_by_gateway(item)
-                    if forwarded is None:
-                        _deliver(item, self._outside)
-                        continue
-                    item = forwarded
-                leaving.append(item)
-            pending[:] = leaving
+        if pending and not all(map(self._is_remote, pending)):
+            pending[:] = [item for item in map(self._switch, pending) if item is not None]
         return pending
 
-    def _leaves(self, item: Egress | GsoPacket) -> bool:
-        return item.dst_ip not in self._local and not (self._shared and self._is_for_server(item))
+    def deliver_from_gateway(self) -> None:
+        """Deliver all traffic of the gateway stack to ``eth0``, its only peer."""
+        for item in self._gateway.take_egress():
+            _deliver(item, self._eth0)
+
+    def _is_remote(self, item: Egress | GsoPacket) -> bool:
+        """Report whether an item can leave without ``_switch``."""
+        peer = item.dst_ip
+        return peer not in self._local and (item.kind == "vxlan" or peer not in self._shared)
+
+    def _switch(self, item: Egress | GsoPacket) -> Egress | GsoPacket | None:
+        """Deliver an item locally and return None, or return what the transport must send."""
+        if self._is_remote(item):
+            return item
+        frame = _frame_of(item)
+        packet = item if frame is None else self._unicast_packet(item.dst_ip, frame)
+        if packet is not None and self._is_for_server(packet):
+            _deliver(packet, self._gateway)
+            return None
+        if item.dst_ip not in self._local:
+            return item
+        # The gateway and the servers share one NIC, so the item may be for any of them.
+        routed = None if packet is None else self._route(packet)
+        if routed is None:
+            _deliver(item, self._gateway)
+        return routed
+
+    def _unicast_packet(self, peer: int, frame: Frame) -> Egress | None:
+        """Return the IPv4 packet of a frame that is addressed to the NIC of ``peer``."""
+        if frame.ethertype != ETHERTYPE_IPV4 or is_group(frame.dst):
+            return None
+        if peer in self._local and frame.dst != self._gateway.mac:
+            return None
+        return Egress(peer, "carrier", frame.payload, 0)
 
     def _is_for_server(self, item: Egress | GsoPacket) -> bool:
-        """True for TCP to a port that ``outside`` has at a remote node's address."""
         packet = item.payload
-        start = (packet[0] & 15) * 4 if packet else 0
-        if item.kind != "carrier" or len(packet) < start + 4 or packet[9] != TCP:
+        if not self._shared or item.kind != "carrier" or not ipv4.has_header(packet):
             return False
-        if (packet[6] & 0x1F) or packet[7]:  # a later fragment has no ports
-            return False
-        ip = int.from_bytes(packet[16:20], "big")
-        return (ip, int.from_bytes(packet[start + 2 : start + 4], "big")) in self._shared
+        ports = ipv4.ports(packet) if ipv4.protocol(packet) == TCP else None
+        return ports is not None and ports[1] in self._shared.get(ipv4.destination(packet), ())
 
-    def _forwarded_by_gateway(self, item: Egress | GsoPacket) -> Egress | None:
-        """Forward packets for a node of another subnet, like the gateway.
-
-        Return None if they are not for such a node, or if ``outside`` must handle them.
-        """
+    def _route(self, item: Egress | GsoPacket) -> Egress | None:
+        """Forward packets to a remote machine; return None if the gateway stack must take them."""
         if item.kind != "carrier" or len(item.payload) < ipv4.HEADER_LEN:
             return None
-        peer = int.from_bytes(item.payload[16:20], "big")
-        # A batch belongs to one flow, so that checking its first packet is enough.
-        if peer not in self._remote or item.payload[8] <= 1:
+        # A batch belongs to one flow, so checking its first packet is enough.
+        peer = ipv4.destination(item.payload)
+        if peer not in self._remote or ipv4.ttl_of(item.payload) <= 1:
             return None
         batch = item.segmented() if isinstance(item, GsoPacket) else item
-        return forward(batch, peer, self._eth0.vxlan_port)
+        payload, size = batch.payload, batch.segment_size or len(batch.payload)
+        packets = [
+            ipv4.decrement_ttl(payload[at : at + size]) for at in range(0, len(payload), size)
+        ]
+        eth0 = self._eth0
+        src_port = vxlan_source_port(packets[0], eth0.machine_ip, peer, eth0.vxlan_port)
+        if not src_port:
+            return Egress(peer, "carrier", b"".join(packets), batch.segment_size)
+        start = ipv4.header_length(packets[0]) + udp.HEADER_LEN
+        datagrams = b"".join([packet[start:] for packet in packets])
+        return Egress(peer, "vxlan", datagrams, size - start if batch.segment_size else 0, src_port)
 
-    def deliver_from_outside(self) -> None:
-        """Deliver all packets from ``outside`` to ``eth0``, its only neighbour."""
-        pending = list(self._outside.egress)
-        self._outside.egress.clear()
-        for item in pending:
-            _deliver(item, self._eth0)
+
+def _frame_of(item: Egress | GsoPacket) -> Frame | None:
+    if not item.payload.startswith(marked_frame.MARK):
+        return None
+    size = item.segment_size if isinstance(item, Egress) else 0  # a link may duplicate it
+    try:
+        return marked_frame.parse(item.payload[: size or None])[1]
+    except WireError:
+        return Frame(b"", b"", 0, b"")  # corrupted on an impaired link: its receiver counts it
 
 
 def _deliver(item: Egress | GsoPacket, device: Underlay) -> None:
@@ -129,26 +153,3 @@ def _deliver(item: Egress | GsoPacket, device: Underlay) -> None:
         device.receive_gso(0, item)
     else:
         device.receive_carrier(item.payload, item.segment_size)
-
-
-def forward(item: Egress, peer: int, vxlan_port: int) -> Egress:
-    """Return a batch of IP packets, forwarded by one hop to the node ``peer``.
-
-    VXLAN datagrams go to the VXLAN port, where the peer expects them.
-    """
-    size = item.segment_size or len(item.payload)
-    pieces = [
-        ipv4.decrement_ttl(item.payload[at : at + size]) for at in range(0, len(item.payload), size)
-    ]
-    head = pieces[0]
-    start = (head[0] & 15) * 4
-    fragment = head[6] & 0x3F or head[7]
-    if head[9] == UDP and not fragment and len(head) >= start + _UDP_HEADER:
-        src_port, dst_port = (int.from_bytes(head[at : at + 2], "big") for at in (start, start + 2))
-        if dst_port == vxlan_port:
-            cut = start + _UDP_HEADER
-            length = item.segment_size - cut if item.segment_size else 0
-            return Egress(
-                peer, "vxlan", b"".join([piece[cut:] for piece in pieces]), length, src_port
-            )
-    return Egress(peer, "carrier", b"".join(pieces), item.segment_size)

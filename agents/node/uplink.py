@@ -9,17 +9,16 @@ from typing import TYPE_CHECKING
 from podwire.agents.node.gateway.early_ports import EarlyPorts
 from podwire.agents.node.gateway.host_ports import HostPorts
 from podwire.agents.node.gateway.node_ports import NodePorts
-from podwire.agents.node.gateway.stack import Outside
+from podwire.agents.node.gateway.stack import GatewayStack
 from podwire.agents.node.gathering import Gathering
 from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
-from podwire.agents.node.segment import Segment
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
-from podwire.emulator.net.topology import NIC, mac_of
+from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
@@ -41,18 +40,12 @@ class Uplink:
         eth0 = kernel.root.device(NIC)
         assert isinstance(eth0, Underlay)
         self._eth0 = eth0
-        self._outside = Outside(config, env, eth0.mac, lambda name: self.links.node_address(name))
-        segment = Segment(eth0, self._outside.device)
-        for ip in self._outside.own_addresses:
-            segment.add_local(ip, self._outside.device.mac)
-        for relay in config.shared_relays:
-            segment.add_server(relay.ip, relay.port, mac_of(relay.ip))
-        self._outside.connect(segment.deliver_from_outside)
-        self.links: Links = Links(config, env, eth0, self._outside)
+        self._gateway = GatewayStack(config, env, eth0, lambda name: self.links.node_address(name))
+        self.links: Links = Links(config, env, eth0, self._gateway)
         self.transport = platform.link(
-            kernel, segment, lambda source, packet: self.peers.learn(source, packet)
+            kernel, self._gateway.segment, lambda source, packet: self.peers.learn(source, packet)
         )
-        own = {config.ip, *self._outside.own_addresses}
+        own = {config.ip, *self._gateway.own_addresses}
         self.peers: Peers = Peers(config, env, self.transport, self.links, own)
         # Also receives the changes of peers.
         self.on_peers: OnChange = lambda up, removed: None
@@ -63,7 +56,7 @@ class Uplink:
         self.servers = server_network(config, self.network, self.links)
         self.links.on_change.append(self.servers.close_direct)
         self.node_ports = NodePorts(
-            self._outside.network,
+            self._gateway.network,
             node_ip=format_ip(config.ip),
             host=config.host,
             log=env.log,
@@ -84,7 +77,7 @@ class Uplink:
                 f"cannot bind UDP ports {config.vxlan_port} and {config.carrier_port} on "
                 f"{config.host}: {error.strerror or error}{hint}"
             ) from None
-        await self._outside.start(self.network)
+        await self._gateway.start(self.network)
         await self.node_ports.publish(config.published)
         if config.pod_network.discovers_nodes:
             # The network's daemons discover only each other.
@@ -117,5 +110,5 @@ class Uplink:
     async def close(self) -> None:
         """Close all sockets."""
         self._early_ports.close()
-        await self._outside.close()
+        await self._gateway.close()
         await self.transport.close()

@@ -33,6 +33,7 @@ class Segment:
         for number in range(nodes):
             self.kernels.append(self._make(number))
             self.kernels[-1].root.device("eth0").takes_gso = lambda ip: whole
+            self.kernels[-1].root.device("eth0").table.all_send_frames = True
         for number in range(nodes):
             for other in range(nodes):
                 if other != number:

@@ -1,11 +1,11 @@
-"""The network outside a node: its gateway, and the servers that have no emulated kernel.
+"""The gateway stack: a node's gateway, and the servers that have no emulated kernel.
 
-Each node process has a second small kernel, ``outside``, on the segment of ``eth0``.  It has the
-gateway's address, from which programs on the host connect to NodePorts, and the addresses of the
-API server and etcd, whose connections it relays to their real sockets.  If these run on a machine
-of the cluster, the kernel answers only on their ports; on that machine, its own kernel does.  As a
-router it only sends ICMP time exceeded: packets to nodes of other subnets bypass it
-(``segment.py``), and packets to the Internet are dropped, as on the tutorials' machines.
+Each node has a second small kernel on the segment of ``eth0``.  It has the gateway's address, from
+which programs on the host connect to NodePorts, and the addresses of the API server and etcd, whose
+connections it relays to their real sockets.  A server that runs on a machine of the cluster gets
+only its port here; on that machine, the node's own kernel relays it.  As a router, the stack only
+sends ICMP time exceeded: ``segment.py`` forwards packets to other subnets, and packets to the
+Internet are dropped.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.node.gateway.host_resolver import HostResolver
 from podwire.agents.node.gateway.name_server import NameServer
+from podwire.agents.node.segment import Segment
 from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.relay import Relays
@@ -24,6 +25,7 @@ from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.kernel import Kernel
+from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -32,26 +34,24 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
 
 
-class Outside:
-    """The kernel ``outside`` and its relays."""
+class GatewayStack:
+    """The gateway's kernel, its relays, and the ``segment`` that connects it to the node."""
 
     def __init__(
-        self, config: NodeConfig, env: RoleEnv, node_mac: bytes, machine: Callable[[str], str]
+        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, machine: Callable[[str], str]
     ) -> None:
-        """``node_mac`` is the address of ``eth0``, the only neighbour.
-
-        ``machine`` gives a machine's address by its name, "" if there is none.
-        """
+        """``machine`` returns a machine's address by its name, or "" if there is none."""
         self._targets = config.relays
         self._node_ip = config.ip
         self._servers: list[asyncio.AbstractServer] = []
-        # The node's clients log by themselves when a server does not answer.
+        # The node's clients log unreachable servers themselves.
         self._relays = Relays(env.log, logging.DEBUG)
-        self._driver: KernelDriver | None = None
-        self._kernel = Kernel("outside", clock=env.clock.monotonic, rng=env.rng)
+        self._kernel = Kernel("gateway", clock=env.clock.monotonic, rng=env.rng)
         root = self._kernel.root
         root.sysctl["net.ipv4.ip_forward"] = 1
-        root.link_add("eth0", "underlay")
+        # ARP requests must not associate the address of another machine with this NIC.
+        root.sysctl["net.ipv4.conf.all.arp_announce"] = 2
+        root.link_add("eth0", "underlay", mac=mac_of(config.gateway))
         servers = {relay.ip for relay in config.relays} - {config.ip}
         # Addresses of other machines, which have more ports than those of the servers there.
         self.shared_addresses = frozenset(relay.ip for relay in config.shared_relays)
@@ -67,19 +67,26 @@ class Outside:
         device = root.device("eth0")
         assert isinstance(device, Underlay)
         self.device = device
-        device.peer_set(config.ip, node_mac)
-        self.network = StackNetwork(root, asyncio.get_running_loop())
+        eth0.machine_ip = config.ip
+        eth0.table.subnet = config.network
+        eth0.table.is_planned = lambda ip: ip in config.topology.by_address
+        eth0.table.all_send_frames = config.has_local_peers
+        self.segment = Segment(eth0, device)
+        for ip in self.own_addresses:
+            self.segment.add_local(ip)
+        for relay in config.shared_relays:
+            self.segment.add_server(relay.ip, relay.port, mac_of(relay.ip))
+        loop = asyncio.get_running_loop()
+        self._driver = KernelDriver(
+            self._kernel, loop=loop, drain=self.segment.deliver_from_gateway
+        )
+        self.network = StackNetwork(root, loop)
         self._gateway = format_ip(config.gateway)
         resolver = HostResolver.of(config.external_dns) if config.external_dns else None
         self._name_server = NameServer(self.network, resolver, machine)
 
-    def connect(self, drain: Callable[[], None]) -> None:
-        """Set the function that delivers packets from here to ``eth0``."""
-        self._driver = KernelDriver(self._kernel, loop=asyncio.get_running_loop(), drain=drain)
-
     async def start(self, node: StackNetwork) -> None:
         """Listen on the relayed addresses; on those of the node itself in its own kernel."""
-        assert self._driver is not None, "connect() first"
         self._driver.start()
         await self._name_server.start(self._gateway)
         connect = asyncio.get_running_loop().create_connection
@@ -98,5 +105,4 @@ class Outside:
         for server in self._servers:
             server.close()
         self._relays.cancel()
-        if self._driver is not None:
-            self._driver.stop()
+        self._driver.stop()

@@ -147,7 +147,7 @@ class SimTransport(PeerTable):
         elif item.kind == "vxlan":
             self._device.receive_vxlan(ip, item.src_port, item.payload, item.segment_size)
         else:
-            self._device.receive_carrier(item.payload, item.segment_size)
+            self._device.receive_carrier(item.payload, item.segment_size, ip)
         self._driver.wake()
 
 

@@ -315,7 +315,7 @@ class UnderlayDriver(PeerTable):
             elif _is_gso(batch):
                 self._device.receive_gso(ip, _gso_packet(batch, "carrier"))
             else:
-                receive(batch.payload, batch.segment_size)
+                receive(batch.payload, batch.segment_size, ip)
         self._driver.wake()
 
 

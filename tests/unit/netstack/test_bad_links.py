@@ -147,6 +147,7 @@ def test_a_link_between_nodes_can_be_slow(pods: Pods) -> None:
         kernel.root.device("eth0").impairments = LinkImpairments(
             {other: impairment}, None, random.Random(0)
         )
+    assert 0.2 <= pods.round_trip(pods.a, B) < 0.21  # with ARP
     assert 0.1 <= pods.round_trip(pods.a, B) < 0.11
 
 

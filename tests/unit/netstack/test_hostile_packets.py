@@ -30,6 +30,7 @@ class TestTunnelsInTunnels:
     def test_a_packet_of_2000_ip_in_ip_headers_is_taken_apart(self) -> None:
         net = Segment()
         root = net.kernels[1].root
+        root.link_set("eth0", mtu=65535)
         root.link_add("tunl0", "ipip")
         root.link_set("tunl0", up=True)
         src, dst = net.node_ip(0), net.node_ip(1)
@@ -49,6 +50,7 @@ class TestTunnelsInTunnels:
             datagram = udp.Udp(1234, 8472, vxlan.Vxlan(1, frame).emit())
             packet = ipv4.build(src, dst, 17, datagram.emit(src, dst, with_checksum=False))
             frame = ethernet.Frame(mac, b"\x02\0\0\0\0\1", 0x800, packet).emit()
+        root.link_set("eth0", mtu=65535)
         nic = root.device("eth0")
         nic.receive_vxlan(net.node_ip(0), 1234, vxlan.Vxlan(1, frame).emit(), 0)
         net.settle()
@@ -108,6 +110,7 @@ class TestFragments:
         assert dropped(self.root, DropReason.BAD_HEADER) == 1
 
     def test_fragments_of_more_than_an_ipv4_packet_holds_are_dropped(self) -> None:
+        self.root.link_set("eth0", mtu=65535)
         self.receive(0, bytes(32000), more=True, options=b"\x01" * 40)
         self.receive(32000, bytes(32000), more=True)
         self.receive(64000, bytes(1515), more=False)

@@ -168,16 +168,16 @@ def test_nobody_answers_arp_over_a_cut_wire(direction: str) -> None:
     root, other = net.kernels[0].root, net.node_ip(1)
     address = format_ip(other)
     assert net.ping(root, address).icmp_type == 0
-    cut = {other: Impairment(100, "node-0 ↔ node-1 is cut")}
-    losses, answers = (cut, {}) if direction == "there" else ({}, cut)
-    root.device("eth0").impairments = LinkImpairments(
-        losses, None, random.Random(0), answers=answers
-    )
+    sender, receiver = (0, 1) if direction == "there" else (1, 0)
+    nic = net.kernels[sender].root.device("eth0")
+    cut = {net.node_ip(receiver): Impairment(100, "node-0 ↔ node-1 is cut")}
+    nic.impairments = LinkImpairments(cut, None, random.Random(0))
+    net.kernels[1].root.neigh_replace("eth0", net.node_ip(0), root.link("eth0").mac)
     root.neigh_del("eth0", other)
     answer = net.ping(root, address)
     # Host unreachable, from the node itself.
     assert (answer.icmp_type, answer.code, answer.source) == (3, 1, net.node_ip(0))
     assert state_of(root, address) is NeighState.FAILED
-    assert root.drops[DropReason.LINK_BROKEN].packets >= 3
-    root.device("eth0").impairments = None
+    assert nic.ns.drops[DropReason.LINK_BROKEN].packets >= 3
+    nic.impairments = None
     assert net.ping(root, address).icmp_type == 0

@@ -8,11 +8,11 @@ import pytest
 
 from podwire.agents.node.segment import Segment
 from podwire.emulator.net.addr import Prefix, parse_ip
-from podwire.emulator.net.stack.devices.underlay import Egress, Underlay
+from podwire.emulator.net.stack.devices.underlay import PROXY_DELAY_S, Egress, Underlay
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.packet import TCP, UDP
-from podwire.emulator.net.wire import ipv4, tcp, udp
+from podwire.emulator.net.wire import ipv4, marked_frame, tcp, udp
 
 NODE, NEIGHBOUR, FAR, GATEWAY, API_SERVER = (
     parse_ip(ip)
@@ -25,17 +25,22 @@ class World:
     """One node, its gateway, a neighbour and a node of another subnet."""
 
     def __init__(self) -> None:
-        self.kernel = Kernel("kube-0", clock=lambda: 0.0, rng=random.Random(1))
+        self.now = 0.0
+        self.kernel = Kernel("kube-0", clock=lambda: self.now, rng=random.Random(1))
         self.gateway = Kernel("outside", clock=lambda: 0.0, rng=random.Random(2))
         self.eth0 = self._nic(self.kernel, NODE, None)
         beyond = self._nic(self.gateway, GATEWAY, GATEWAY_MAC)
-        beyond.peer_set(NODE, self.eth0.mac)
+        self.eth0.machine_ip = NODE
+        self.eth0.table.subnet = Prefix.of(NODE, 20)
         self.kernel.root.route_replace(Route(Prefix(0, 0), dev="eth0", gateway=GATEWAY))
         self.segment = Segment(self.eth0, beyond)
         for ip in (GATEWAY, API_SERVER):
-            self.segment.add_local(ip, GATEWAY_MAC)
+            self.segment.add_local(ip)
         self.segment.peer_set(NEIGHBOUR, PEER_MAC)
         self.segment.peer_set(FAR, b"\x02\0\0\0\0\3")
+        for ip, mac in ((GATEWAY, GATEWAY_MAC), (NEIGHBOUR, PEER_MAC)):
+            self.kernel.root.neigh_replace("eth0", ip, mac)
+        self.gateway.root.neigh_replace("eth0", NODE, self.eth0.mac)
 
     def _nic(self, kernel: Kernel, ip: int, mac: bytes | None) -> Underlay:
         kernel.root.link_add("eth0", "underlay", **({} if mac is None else {"mac": mac}))
@@ -154,3 +159,49 @@ def test_a_server_is_there_also_when_the_rest_of_its_machine_is_not() -> None:
     world.segment.peer_del(NEIGHBOUR)
     world.send(NEIGHBOUR)
     assert [item.dst_ip for item in world.leaves()] == [NEIGHBOUR]
+
+
+@pytest.mark.parametrize("peer", ["node", "server", "real VXLAN endpoint"])
+def test_the_switch_replies_to_arp_only_for_peers_that_cannot(peer: str) -> None:
+    world = World()
+    root = world.kernel.root
+    world.eth0.table.all_send_frames = peer != "real VXLAN endpoint"
+    if peer == "server":
+        world.segment.add_server(NEIGHBOUR, 6443, PEER_MAC)
+    root.neigh_del("eth0", NEIGHBOUR)
+    world.send(NEIGHBOUR)
+    assert [item.dst_ip for item in world.leaves()] == [NEIGHBOUR]
+    world.now = PROXY_DELAY_S
+    world.kernel.handle_timer()
+    assert root.neigh.resolved(world.eth0, NEIGHBOUR) == (None if peer == "node" else PEER_MAC)
+
+
+def test_the_gateway_replies_to_arp_and_routes_after_a_mac_change() -> None:
+    world = World()
+    world.kernel.root.link_set("eth0", mac=b"\x02\0\0\0\0\x09")
+    world.send(FAR)
+    assert world.leaves() == []
+    world.segment.deliver_from_gateway()
+    (item,) = world.leaves()
+    assert (item.dst_ip, ipv4.validate(item.payload)[8]) == (FAR, 63)
+
+
+def test_a_broadcast_stays_in_the_subnet() -> None:
+    world = World()
+    world.send(parse_ip("10.10.79.255"))
+    (item,) = world.leaves()
+    assert item.dst_ip == NEIGHBOUR
+    assert marked_frame.parse(item.payload)[1].dst == b"\xff" * 6
+    assert world.gateway.root.link("eth0").rx_packets == 1
+
+
+@pytest.mark.parametrize(("sender", "mac"), [(NEIGHBOUR, PEER_MAC), (FAR, GATEWAY_MAC)])
+def test_the_source_mac_is_that_of_the_last_hop(sender: int, mac: bytes) -> None:
+    world = World()
+    frames: list[bytes] = []
+    world.eth0.taps = (lambda frame, outbound: outbound or frames.append(frame),)
+    pod = parse_ip("10.2.0.5")
+    packet = ipv4.build(pod, NODE, UDP, udp.Udp(1, 2, b"x").emit(pod, NODE))
+    world.segment.receive_carrier(packet, 0, sender)
+    world.segment.receive_vxlan(sender, 40000, bytes(50), 0)
+    assert [frame[:12] for frame in frames] == [world.eth0.mac + mac] * 2

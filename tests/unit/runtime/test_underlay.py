@@ -42,7 +42,7 @@ class Nic:
     def receive_vxlan(self, src_ip, src_port, payload, segment_size) -> None:
         self.vxlan.append((src_ip, src_port, payload, segment_size))
 
-    def receive_carrier(self, payload, segment_size) -> None:
+    def receive_carrier(self, payload, segment_size, src_ip) -> None:
         self.carrier.append((payload, segment_size))
 
     def peer_set(self, ip: int, mac: bytes) -> None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.emulator.net.stack.devices.impairment import ImpairedLink
 from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.wire import marked_frame
 
 if TYPE_CHECKING:
     import random
@@ -13,9 +14,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.underlay import Egress
-
-_SOURCE: Final = 12
-_DESTINATION: Final = 16
 
 
 class LinkImpairments:
@@ -43,7 +41,6 @@ class LinkImpairments:
         self._elsewhere = elsewhere and made[elsewhere]
         self._gateway = frozenset(gateway)
         self._incoming = incoming
-        self._rng = rng
         # What ARP passes on its way to a machine, and back.
         self._ways = (links, answers or {})
         self._way_elsewhere = elsewhere
@@ -52,13 +49,6 @@ class LinkImpairments:
         found = [way.get(ip, self._way_elsewhere) for way in self._ways]
         # ARP has no ports.
         return [each for each in found if each is not None and not each.port]
-
-    def ask(self, ip: int) -> Impairment | None:
-        """Return what an ARP request to a neighbour, or the reply, gets lost by; None: neither."""
-        for each in self._on_arps_way(ip):
-            if self._rng.random() * 100 < each.loss:
-                return each
-        return None
 
     def broken(self, ip: int) -> str:
         """Why a neighbour cannot answer ARP, or ""."""
@@ -83,10 +73,7 @@ class LinkImpairments:
         return [(at, item._replace(payload=b"".join(batch))) for at, batch in batches]
 
     def _machine(self, item: Egress) -> int:
-        if self._incoming:
-            at = _SOURCE
-        elif item.dst_ip in self._gateway:
-            at = _DESTINATION
-        else:
+        if not self._incoming and item.dst_ip not in self._gateway:
             return item.dst_ip
-        return int.from_bytes(item.payload[at : at + 4], "big")
+        source, destination = marked_frame.endpoints(item.payload)
+        return source if self._incoming else destination

@@ -1,17 +1,13 @@
-"""eth0: the node's NIC, whose wire is real UDP datagrams to the other nodes.
+"""The NIC of a machine: an Ethernet device whose frames travel in datagrams to its peers.
 
-To the namespace it is an Ethernet device like any other.  The drivers of two nodes exchange IP
-packets, not frames: a VXLAN datagram is sent as it is, any other packet as the payload of a
-datagram to the carrier port.  The device itself answers ARP for the peers set with ``peer_set``,
-unless the wire would lose the request or the reply.
+Unicast IPv4 between two permanent MAC addresses takes the fast path without its Ethernet header,
+which the receiver restores: VXLAN to ``vxlan_port`` as a real VXLAN datagram, other packets bare on
+the raw IP tunnel port.  Everything else (ARP, broadcast, multicast, changed MAC addresses) is a
+whole frame on that port (``wire/marked_frame.py``).  ``SwitchTable`` selects the receivers.
 
-Packets to send collect in ``egress``; received ones are given to ``receive_vxlan`` and
-``receive_carrier``.  Both are batches of equal datagrams back to back, as UDP_SEGMENT and UDP_GRO
-carry them.  ``vxlan_port`` is 4789 on nodes with Calico's VXLAN; datagrams to any other VXLAN port
-go to the carrier port.
-
-A TCP super-segment is cut here, unless ``takes_gso`` allows it for its peer and the wire has no
-fault.  Then ``egress`` has a ``GsoPacket``, which that peer gives to ``receive_gso``.
+Datagrams to send collect in ``egress``; ``receive_vxlan`` and ``receive_carrier`` take received
+ones.  Both use batches of equal datagrams back to back, as UDP_SEGMENT and UDP_GRO do.  A TCP GSO
+packet stays unsegmented if ``takes_gso`` allows it for the peer and no link is impaired.
 """
 
 from __future__ import annotations
@@ -20,13 +16,14 @@ from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.addr import BROADCAST_MAC, ZERO_MAC, format_mac
+from podwire.emulator.net.addr import ZERO_MAC, format_mac
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
+from podwire.emulator.net.stack.devices.switch_table import MAX_FLOODED_PER_S, SwitchTable
 from podwire.emulator.net.stack.flow_cache.log import FlowLog, FlowOutput
 from podwire.emulator.net.stack.packet import IPIP, UDP, Drop, DropReason
 from podwire.emulator.net.stack.skb import Skb
-from podwire.emulator.net.wire import arp, ipv4, udp, vxlan
+from podwire.emulator.net.wire import arp, ethernet, ipv4, marked_frame, udp, vxlan
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
@@ -38,11 +35,16 @@ if TYPE_CHECKING:
 # Batches waiting for the driver, which takes them in every iteration of its loop; Linux's
 # txqueuelen is 1000 packets.  More are dropped, as by a full transmit ring.
 MAX_EGRESS: Final = 4096
-_UDP_HEADER: Final = 8
 # VXLAN header and inner Ethernet header: what precedes the inner packet.
 VXLAN_PREFIX: Final = gso.VXLAN_PREFIX
 # The longest UDP payload, less room for what the driver writes before it.
 MAX_GSO_BYTES: Final = 65507 - 8
+_MAX_HEADERS: Final = 180  # two IPv4 headers and one of TCP, with options
+# How long a peer for which ``needs_proxy`` is true may take to reply to ARP itself.
+PROXY_DELAY_S: Final = 0.05
+# The EtherType of a claim: its sender also answers ARP for the machine address in the payload.
+# Claims update the peers' switch tables, and no namespace sees them (IEEE 802 local experimental).
+ETHERTYPE_CLAIM: Final = 0x88B6
 
 
 class Egress(NamedTuple):
@@ -59,7 +61,7 @@ class Egress(NamedTuple):
 
 
 class GsoPacket(NamedTuple):
-    """An ``Egress`` that is not cut yet: a TCP super-segment, which has no checksum."""
+    """An ``Egress`` before segmentation: one large TCP packet without a checksum."""
 
     dst_ip: int
     kind: str
@@ -68,14 +70,14 @@ class GsoPacket(NamedTuple):
     src_port: int = 0
 
     def segmented(self) -> Egress:
-        """The same as a wire carries it: within the MTU, and with checksums."""
+        """Return the datagrams that a wire carries: within the MTU, and with checksums."""
         payload = self.payload
         if self.kind == "vxlan":
-            pieces = gso.segments(payload[VXLAN_PREFIX:], self.gso_size, payload[:VXLAN_PREFIX])
+            segments = gso.segments(payload[VXLAN_PREFIX:], self.gso_size, payload[:VXLAN_PREFIX])
         else:
-            pieces = gso.outer_segments(payload, self.gso_size)
-        size = len(pieces[0]) if len(pieces) > 1 else 0
-        return Egress(self.dst_ip, self.kind, b"".join(pieces), size, self.src_port)
+            segments = gso.outer_segments(payload, self.gso_size)
+        size = len(segments[0]) if len(segments) > 1 else 0
+        return Egress(self.dst_ip, self.kind, b"".join(segments), size, self.src_port)
 
     def is_plain(self) -> bool:
         """Whether ``receive_gso`` takes it."""
@@ -83,9 +85,9 @@ class GsoPacket(NamedTuple):
         if len(payload) > MAX_GSO_BYTES:
             return False
         if self.kind == "vxlan":
-            is_ipv4 = payload[VXLAN_PREFIX - 2 : VXLAN_PREFIX] == b"\x08\x00"
+            is_ipv4 = ethernet.ethertype(payload[vxlan.HEADER_LEN : VXLAN_PREFIX]) == ETHERTYPE_IPV4
             return is_ipv4 and gso.is_super_segment(payload, VXLAN_PREFIX, self.gso_size)
-        if gso.has_plain_header(payload, 0) and payload[9] == IPIP:
+        if gso.has_plain_header(payload, 0) and ipv4.protocol(payload) == IPIP:
             return gso.is_super_segment(payload, ipv4.HEADER_LEN, self.gso_size)
         return gso.is_super_segment(payload, 0, self.gso_size)
 
@@ -95,7 +97,7 @@ def _never(what: object) -> bool:
 
 
 class Underlay(Device):
-    """The NIC; see the module's text."""
+    """The NIC; see the module docstring."""
 
     kind: ClassVar[str] = "underlay"
     reports_carrier: ClassVar[bool] = True
@@ -107,30 +109,50 @@ class Underlay(Device):
         super().__init__(ns, name, mac)
         self.vxlan_port = vxlan_port
         self.egress: list[Egress | GsoPacket] = []
-        self.peers: dict[int, bytes] = {}
-        self._by_mac: dict[bytes, int] = {}
-        # None while all packets arrive at once.
+        self.table = SwitchTable()
+        # How the peers know this machine; with 0, by the device's primary address.
+        self.machine_ip = 0
+        self.permanent_mac = mac
+        # The source of packets that come from outside the segment.
+        self.gateway_mac = ZERO_MAC
+        # Addresses of other machines that this one has too.
+        self._claims: set[int] = set()
+        # None while no link is impaired.
         self.impairments: LinkImpairments | None = None
-        # Whether a peer can be sent super-segments now.
+        # Whether a peer accepts GSO packets now.
         self.takes_gso: Callable[[int], bool] = _never
-        # Takes what would be the first in ``egress``, if it need not wait there for others.
+        # Sends an item immediately if ``egress`` is empty and batching is not worthwhile.
         self.send_now: Callable[[Egress | GsoPacket], bool] = _never
 
     # -- peers -----------------------------------------------------------------------------------
 
     def peer_set(self, ip: int, mac: bytes) -> None:
-        """Make a node reachable by its address and MAC."""
-        self.peer_del(ip)
-        self.peers[ip] = mac
-        self._by_mac[mac] = ip
+        """Connect the machine with this address and permanent MAC address."""
+        self.table.add(ip, mac)
         self.ns.kernel.invalidate_flows()
+        for claimed in self._claims:
+            self._send_claim(claimed, [ip])
+        self.ns.neigh.retry(self, ip)
 
     def peer_del(self, ip: int) -> None:
-        """Forget a node; unknown ones are ignored."""
-        mac = self.peers.pop(ip, None)
-        if mac is not None:
-            self._by_mac.pop(mac, None)
-            self.ns.kernel.invalidate_flows()
+        """Disconnect a machine; unknown ones are ignored."""
+        self.table.remove(ip)
+        self.ns.kernel.invalidate_flows()
+
+    def address_added(self, ip: int) -> None:
+        """Have the peers send this NIC their ARP requests for another machine's address."""
+        if ip != self._own_ip() and self.table.is_machine(ip):
+            self._claims.add(ip)
+            self._send_claim(ip, self.table.segment())
+
+    def _send_claim(self, ip: int, peers: list[int]) -> None:
+        frame = ethernet.Frame(ZERO_MAC, self.mac, ETHERTYPE_CLAIM, ip.to_bytes(4, "big"))
+        datagram = marked_frame.emit(self._own_ip(), frame.emit())
+        for peer in peers:
+            self._queue_late(Egress(peer, "carrier", datagram, 0))
+
+    def _own_ip(self) -> int:
+        return self.machine_ip or self.ns.address_on(self) or 0
 
     # -- out -------------------------------------------------------------------------------------
 
@@ -141,7 +163,7 @@ class Underlay(Device):
         return taken
 
     def push(self, item: Egress, skb: Skb | None = None) -> Drop | None:
-        """Queue a batch for the driver.  What gets lost on the wire was sent all the same."""
+        """Queue a batch for the driver.  Packets lost on the link still count as transmitted."""
         if self.impairments is None:
             return self._queue(item)
         kernel = self.ns.kernel
@@ -158,7 +180,7 @@ class Underlay(Device):
         return None
 
     def push_gso(self, item: GsoPacket, skb: Skb | None = None) -> Drop | None:
-        """Queue a super-segment, or its pieces."""
+        """Queue a GSO packet, or its segments."""
         if self.impairments is None and item.is_plain() and self.takes_gso(item.dst_ip):
             return self._queue(item)
         return self.push(item.segmented(), skb)
@@ -177,7 +199,7 @@ class Underlay(Device):
         return None
 
     def _tap(self, skb: Skb, outbound: bool) -> None:
-        """Show captures what the wire carries: a super-segment in pieces."""
+        """Show captures what the wire carries: the segments of a GSO packet."""
         if skb.gso_size:
             for data in gso.outer_segments(skb.data, skb.gso_size):
                 super()._tap(Skb(skb.dst, skb.src, skb.ethertype, data), outbound)
@@ -185,45 +207,68 @@ class Underlay(Device):
             super()._tap(skb, outbound)
 
     def _xmit(self, skb: Skb) -> Drop | None:
-        if skb.ethertype == ETHERTYPE_ARP:
-            return self._answer_arp(skb)
-        if skb.ethertype != ETHERTYPE_IPV4:
-            detail = f"{self.name}: ethertype {skb.ethertype:#06x} is not carried"
-            return Drop(DropReason.UNKNOWN_PROTOCOL, detail)
-        if skb.dst == BROADCAST_MAC:
-            if skb.flow is not None:
-                skb.flow.cacheable = False
-            for peer in list(self.peers):
-                self._carry(skb, peer)
-            return None
-        peer_ip = self._by_mac.get(skb.dst)
-        if peer_ip is None:
-            return Drop(
-                DropReason.UNDERLAY_UNKNOWN_PEER,
-                f"{self.name}: no node has the address {format_mac(skb.dst)}",
-            )
-        return self._carry(skb, peer_ip)
+        is_ipv4 = skb.ethertype == ETHERTYPE_IPV4 and len(skb.data) >= ipv4.HEADER_LEN
+        if is_ipv4 and skb.src == self.permanent_mac:
+            peer = self.table.owner_of(skb.dst)
+            if peer is not None:
+                return self._send_packet(skb, peer)
+        if skb.flow is not None:
+            skb.flow.cacheable = False
+        target = _requested_address(skb.data) if skb.ethertype == ETHERTYPE_ARP else 0
+        if target and self.table.needs_proxy(target):
+            kernel = self.ns.kernel
+            kernel.timers.at(kernel.clock() + PROXY_DELAY_S, partial(self._reply_for, target))
+        peers = self._receivers(skb, target)
+        if isinstance(peers, Drop):
+            return peers
+        drop: Drop | None = None
+        for data in gso.outer_segments(skb.data, skb.gso_size) if skb.gso_size else [skb.data]:
+            frame = ethernet.Frame(skb.dst, skb.src, skb.ethertype, data)
+            datagram = marked_frame.emit(self._own_ip(), frame.emit())
+            for peer in peers:
+                drop = self.push(Egress(peer, "carrier", datagram, 0), skb) or drop
+        return drop
 
-    def _carry(self, skb: Skb, peer: int) -> Drop | None:
+    def _receivers(self, skb: Skb, target: int) -> list[int] | Drop:
+        """Return the peers that the switch forwards a frame to; ARP may request ``target``."""
+        table, now = self.table, self.ns.kernel.clock()
+        if not ethernet.is_group(skb.dst):
+            peer = table.port_of(skb.dst, now)
+            if peer is not None:
+                return [peer]
+            if table.was_removed(skb.dst):
+                detail = f"{self.name}: no node has the address {format_mac(skb.dst)}"
+                return Drop(DropReason.UNDERLAY_UNKNOWN_PEER, detail)
+        elif target and target != self._own_ip() and table.is_machine(target):
+            return table.responders(target)
+        peers = table.segment()
+        if not table.may_flood(len(peers), now):
+            detail = f"{self.name}: storm control allows {MAX_FLOODED_PER_S} flooded frames/s"
+            return Drop(DropReason.QUEUE_FULL, detail)
+        return peers
+
+    def _reply_for(self, peer: int) -> None:
+        """Reply to an ARP request in place of a peer that has not replied."""
+        is_due = self.table.needs_proxy(peer) and self.ns.neigh.is_resolving(self, peer)
+        if is_due and not self.broken_link(peer):
+            mac = self.table.peers[peer]
+            reply = arp.Arp(arp.REPLY, mac, peer, self.mac, self._own_ip())
+            self.ns.kernel.backlog(self, Skb(self.mac, mac, ETHERTYPE_ARP, reply.emit()))
+
+    def _send_packet(self, skb: Skb, peer: int) -> Drop | None:
+        """Send unicast IPv4 without its Ethernet header."""
         data = skb.data
-        header_len = (data[0] & 15) * 4
-        start = header_len + _UDP_HEADER
-        src_port = 0
-        kind = "carrier"
-        if data[9] == UDP and not (data[6] & 0x3F or data[7]) and len(data) >= start + VXLAN_PREFIX:
-            src_port = data[header_len] << 8 | data[header_len + 1]
-            dst_port = data[header_len + 2] << 8 | data[header_len + 3]
-            # A VXLAN datagram to the peer's own address can be sent as a real one.
-            if dst_port == self.vxlan_port and int.from_bytes(data[16:20], "big") == peer:
-                kind = "vxlan"
-        if kind == "carrier":
-            src_port, start = 0, 0
+        kind, start = "carrier", 0
+        src_port = vxlan_source_port(data, self._own_ip(), peer, self.vxlan_port)
+        if src_port:
+            kind, start = "vxlan", ipv4.header_length(data) + udp.HEADER_LEN
         flow = skb.flow
         if flow is not None:
             # VXLAN may carry anything; only IPv4 packets behind plain headers can be cached.
             cut = start + VXLAN_PREFIX if kind == "vxlan" else 0
-            if flow.tunnel is not None and data[9] == IPIP and header_len == ipv4.HEADER_LEN:
-                cut = header_len
+            is_plain = ipv4.header_length(data) == ipv4.HEADER_LEN
+            if flow.tunnel is not None and is_plain and ipv4.protocol(data) == IPIP:
+                cut = ipv4.HEADER_LEN
             if len(data) - cut >= ipv4.HEADER_LEN:
                 flow.outputs.append(
                     FlowOutput(kind, self, data[cut:], data[start:cut], peer, src_port)
@@ -238,21 +283,6 @@ class Underlay(Device):
         """See ``Device``."""
         return "" if self.impairments is None else self.impairments.broken(ip)
 
-    def _answer_arp(self, skb: Skb) -> Drop | None:
-        try:
-            asked = arp.Arp.parse(skb.data)
-        except WireError as error:
-            return Drop(DropReason.BAD_HEADER, str(error))
-        mac = self.peers.get(asked.target_ip)
-        if asked.op == arp.REQUEST and mac is not None and skb.dst in (BROADCAST_MAC, mac):
-            loss = None if self.impairments is None else self.impairments.ask(asked.target_ip)
-            if loss is not None:
-                self.ns.count_drop(Drop(DropReason.LINK_BROKEN, loss.reason), skb)
-                return None
-            answer = arp.Arp(arp.REPLY, mac, asked.target_ip, asked.sender_mac, asked.sender_ip)
-            self.ns.kernel.backlog(self, Skb(skb.src, mac, ETHERTYPE_ARP, answer.emit()))
-        return None
-
     # -- in --------------------------------------------------------------------------------------
 
     def receive_vxlan(self, src_ip: int, src_port: int, payload: bytes, segment_size: int) -> None:
@@ -265,17 +295,17 @@ class Underlay(Device):
             kernel.leave()
 
     def receive_gso(self, src_ip: int, item: GsoPacket) -> None:
-        """Take a super-segment; captures and traces see it as if the sender had cut it."""
+        """Take a GSO packet; captures and traces see its segments."""
         kernel = self.ns.kernel
         if not item.is_plain():
-            detail = f"{self.name}: {len(item.payload)} bytes are not a TCP super-segment"
+            detail = f"{self.name}: {len(item.payload)} bytes are not a TCP GSO packet"
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, detail), None)
         elif kernel.observed:
             _, kind, payload, size, src_port = item.segmented()
             if kind == "vxlan":
                 self.receive_vxlan(src_ip, src_port, payload, size)
             else:
-                self.receive_carrier(payload, size)
+                self.receive_carrier(payload, size, src_ip)
         else:
             kernel.enter()
             try:
@@ -287,45 +317,105 @@ class Underlay(Device):
         self, src_ip: int, src_port: int, payload: bytes, flow: FlowLog | None, gso_size: int = 0
     ) -> None:
         """Take one VXLAN datagram through every layer."""
-        ip = self.ns.address_on(self)
-        if ip is None:
+        ip = self._own_ip()
+        if not ip:
             detail = f"{self.name} has no address"
             self.ns.count_drop(Drop(DropReason.NOT_FOR_US, detail), None)
             return
-        length = _UDP_HEADER + len(payload)
+        length = udp.HEADER_LEN + len(payload)
         if ipv4.HEADER_LEN + length > ipv4.MAX_LENGTH:
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, f"{length} bytes of VXLAN"), None)
             return
         datagram = udp.Udp(src_port, self.vxlan_port, payload).emit(src_ip, ip, with_checksum=False)
         data = ipv4.build(src_ip, ip, UDP, datagram)
-        self._receive_packet(data, self.peers.get(src_ip, ZERO_MAC), flow, gso_size)
+        self._receive_packet(data, src_ip, flow, gso_size, len(data) - len(payload) + VXLAN_PREFIX)
 
-    def receive_carrier(self, payload: bytes, segment_size: int) -> None:
-        """Take whole IPv4 packets."""
+    def receive_carrier(self, payload: bytes, segment_size: int, src_ip: int = 0) -> None:
+        """Take datagrams of the raw IP tunnel port; with ``src_ip`` 0 they name their sender."""
         kernel = self.ns.kernel
         kernel.enter()
         try:
-            kernel.flows.receive_carrier(self, payload, segment_size)
+            kernel.flows.receive_carrier(self, src_ip, payload, segment_size)
         finally:
             kernel.leave()
 
     def receive_carrier_slow_path(
-        self, data: bytes, flow: FlowLog | None, gso_size: int = 0
+        self, src_ip: int, data: bytes, flow: FlowLog | None, gso_size: int = 0
     ) -> None:
-        """Take one packet of the carrier through every layer."""
-        if len(data) < ipv4.HEADER_LEN:
+        """Take one datagram of the raw IP tunnel port through every layer."""
+        if data.startswith(marked_frame.MARK):
+            self._receive_frame(src_ip, data)
+        elif len(data) >= ipv4.HEADER_LEN:
+            self._receive_packet(data, src_ip or ipv4.source(data), flow, gso_size, 0)
+        else:
             detail = f"{self.name}: {len(data)} bytes on the raw IP tunnel port"
             self.ns.count_drop(Drop(DropReason.BAD_HEADER, detail), None)
-            return
-        mac = self.peers.get(int.from_bytes(data[12:16], "big"), ZERO_MAC)
-        self._receive_packet(data, mac, flow, gso_size)
 
     def _receive_packet(
-        self, data: bytes, src_mac: bytes, flow: FlowLog | None, gso_size: int
+        self, data: bytes, sender: int, flow: FlowLog | None, gso_size: int, vxlan_length: int
     ) -> None:
-        skb = Skb(self.mac, src_mac, ETHERTYPE_IPV4, data, gso_size=gso_size)
-        skb.flow = flow
-        tracer = self.ns.kernel.tracer
-        if tracer is not None and len(data) >= ipv4.HEADER_LEN:
-            skb.trace = tracer.match(data)
-        self.receive(skb)
+        """Restore the Ethernet header; ``vxlan_length`` is the offset of an inner packet."""
+        dst, src = self.permanent_mac, self.table.peers.get(sender)
+        if src is None or not self.table.is_on_segment(sender):
+            dst, src = self.mac, self.gateway_mac
+        if gso_size:
+            inner = data[vxlan_length : vxlan_length + _MAX_HEADERS]
+            if vxlan_length + gso.segment_length(inner, gso_size) > self.mtu:
+                for segment in gso.outer_segments(data, gso_size):
+                    self._receive_skb(Skb(dst, src, ETHERTYPE_IPV4, segment))
+                return
+        skb = Skb(dst, src, ETHERTYPE_IPV4, data, gso_size=gso_size)
+        if flow is not None:
+            skb.flow = flow
+            flow.limit_length(self.mtu, len(data))
+        self._receive_skb(skb)
+
+    def _receive_frame(self, src_ip: int, data: bytes) -> None:
+        try:
+            sender, frame = marked_frame.parse(data)
+        except WireError as error:
+            self.ns.count_drop(Drop(DropReason.BAD_CHECKSUM, f"{self.name}: {error}"), None)
+            return
+        sender, kernel = src_ip or sender, self.ns.kernel
+        if frame.ethertype == ETHERTYPE_CLAIM:
+            self.table.add_claim(int.from_bytes(frame.payload, "big"), sender)
+            return
+        if ethernet.is_group(frame.dst):
+            self.table.join(sender)
+        if self.table.learn(frame.src, sender, kernel.clock()):
+            kernel.invalidate_flows()
+        self._receive_skb(Skb(frame.dst, frame.src, frame.ethertype, frame.payload))
+
+    def _receive_skb(self, skb: Skb) -> None:
+        tracer, length = self.ns.kernel.tracer, len(skb.data)
+        if tracer is not None and skb.ethertype == ETHERTYPE_IPV4 and length >= ipv4.HEADER_LEN:
+            skb.trace = tracer.match(skb.data)
+        if length > self.mtu and self.up and not skb.gso_size:
+            self.rx_dropped += 1
+            detail = f"{length} bytes arrived at dev {self.name}, which has mtu {self.mtu}"
+            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb)
+        else:
+            self.receive(skb)
+
+
+def vxlan_source_port(packet: bytes, src: int, dst: int, port: int) -> int:
+    """Return the source port of VXLAN from ``src`` to ``dst:port``; 0 for any other packet.
+
+    Such a packet can travel as a real VXLAN datagram, from which the receiver restores it.
+    """
+    header_len, frag, _, proto, source, destination = ipv4.fields(packet)
+    if proto != UDP or frag & ipv4.FRAGMENT_MASK or source != src or destination != dst:
+        return 0
+    ports = ipv4.ports(packet)
+    is_long_enough = len(packet) >= header_len + udp.HEADER_LEN + VXLAN_PREFIX
+    return ports[0] if ports is not None and ports[1] == port and is_long_enough else 0
+
+
+def _requested_address(data: bytes) -> int:
+    """Return the target of an ARP request that is not gratuitous; 0 for any other message."""
+    try:
+        message = arp.Arp.parse(data)
+    except WireError:
+        return 0
+    is_request = message.op == arp.REQUEST and message.sender_ip != message.target_ip
+    return message.target_ip if is_request else 0

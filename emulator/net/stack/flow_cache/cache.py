@@ -126,8 +126,10 @@ class FlowCache:
                 self._learn(key, datagram, VXLAN_PREFIX, flow)
             position = stop
 
-    def receive_carrier(self, dev: Underlay, payload: bytes, segment_size: int) -> None:
-        """Take whole IPv4 packets, ``segment_size`` bytes each."""
+    def receive_carrier(
+        self, dev: Underlay, src_ip: int, payload: bytes, segment_size: int
+    ) -> None:
+        """Take datagrams of the raw IP tunnel port, ``segment_size`` bytes each."""
         size = segment_size or len(payload)
         end = len(payload)
         position = 0
@@ -138,7 +140,7 @@ class FlowCache:
             flow = None
             if self._usable() and plain_flow(payload, position + prefix, stop):
                 head = outer_key(payload, position) if prefix else b""
-                key = ((dev.index, 0), head + header_key(payload, position + prefix, 0))
+                key = ((dev.index, src_ip), head + header_key(payload, position + prefix, 0))
                 done = self._repeat(key, payload, position, size, prefix)
                 if done:
                     position += done * size
@@ -146,7 +148,7 @@ class FlowCache:
                 if not self._is_new(key, payload, position + prefix):
                     flow = FlowLog(stop - position - prefix)
             data = payload[position:stop]
-            dev.receive_carrier_slow_path(data, flow)
+            dev.receive_carrier_slow_path(src_ip, data, flow)
             self._kernel.drain()
             if flow is not None:
                 self._learn(key, data, prefix, flow, outer=bool(prefix))
@@ -162,7 +164,7 @@ class FlowCache:
         else:
             prefix = OUTER_LEN if has_outer(payload, 0) else 0
             head = outer_key(payload, 0) if prefix else b""
-            key = ((dev.index, 0), head + header_key(payload, prefix, 0))
+            key = ((dev.index, src_ip), head + header_key(payload, prefix, 0))
         flow = None
         if self._usable() and plain_flow(payload, prefix, len(payload)):
             entry = self._entries.get(key)
@@ -176,7 +178,7 @@ class FlowCache:
         if is_vxlan:
             dev.receive_vxlan_slow_path(src_ip, src_port, payload, flow, gso_size)
         else:
-            dev.receive_carrier_slow_path(payload, flow, gso_size)
+            dev.receive_carrier_slow_path(src_ip, payload, flow, gso_size)
         self._kernel.drain()
         if flow is not None:
             self._learn(key, payload, prefix, flow, outer=bool(prefix) and not is_vxlan)

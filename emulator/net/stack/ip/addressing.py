@@ -113,8 +113,8 @@ class Addressing:
                     position = index + 1
         present.insert(position, info)
         self._routes_of(device, info, add=True)
-        for each in self._ns.link_table.by_name.values():
-            each.address_added(ip)
+        for link in self._ns.link_table.by_name.values():
+            link.address_added(ip)
         self._ns.kernel.invalidate_flows()
 
     def delete(self, dev: str, ip: int, length: int) -> None:

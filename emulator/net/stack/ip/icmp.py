@@ -94,14 +94,22 @@ class IcmpLayer:
     def _reply(self, packet: Packet) -> Drop | None:
         """Reply to an echo request (icmp_echo)."""
         ns = self._ns
+        if ns.sysctl.get("net.ipv4.icmp_echo_ignore_all"):
+            return Drop(DropReason.NOT_FOR_US, "echo request (icmp_echo_ignore_all)")
+        source: int | None = packet.dst
         if not ns.is_local(packet.dst):
-            return Drop(DropReason.NOT_FOR_US, "echo to a broadcast (icmp_echo_ignore_broadcasts)")
+            if ns.sysctl.get("net.ipv4.icmp_echo_ignore_broadcasts", 1):
+                detail = "echo to a broadcast (icmp_echo_ignore_broadcasts)"
+                return Drop(DropReason.NOT_FOR_US, detail)
+            source = ns.source_address(packet.src)
+        if source is None:
+            return Drop(DropReason.NO_ROUTE, "no route for the echo reply")
         if packet.trace is not None:
             packet.trace.step(ns.name, "deliver", "ICMP echo request, reply sent", packet)
         data = packet.data
         message = icmpv4.echo_reply(data, packet.header_len)
         reply = ipv4.build(
-            *(packet.dst, packet.src, ICMP, message),
+            *(source, packet.src, ICMP, message),
             ident=ns.next_ident(),
             tos=ipv4.tos_of(data) & _TOS_MASK,
         )

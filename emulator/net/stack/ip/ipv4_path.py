@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 _MULTICAST_FIRST: Final = 0xE0000000
 _MULTICAST_LAST: Final = 0xEFFFFFFF
+_ALL_HOSTS: Final = 0xE0000001  # the only group that interfaces join
 
 
 class Ipv4Path(IpPath):
@@ -46,6 +47,8 @@ class Ipv4Path(IpPath):
         if dst >> 24 in (0, 127) and not self._is_routable_loopback(dst, dev):
             return _martian("destination", dst, dev)
         if _MULTICAST_FIRST <= dst <= _MULTICAST_LAST:
+            if self._is_member(dst):
+                return self._validate_source(dev, src) or self._deliver(dev, packet)
             detail = f"multicast group {format_ip(dst)} has no local members"
             return Drop(DropReason.NOT_FOR_US, detail)
         return self._route_unicast(dev, packet)
@@ -69,11 +72,14 @@ class Ipv4Path(IpPath):
         detail = f"no tunnel to {format_ip(packet.src)} is up"
         return Drop(DropReason.UNKNOWN_PROTOCOL, detail, icmp=IcmpError.PORT_UNREACHABLE)
 
-    def _group_mac(self, nexthop: int, route: Route) -> bytes | None:
-        if route.type is RouteType.BROADCAST or nexthop == IP_MAX:
+    def _is_member(self, ip: int) -> bool:
+        return ip == _ALL_HOSTS or not _MULTICAST_FIRST <= ip <= _MULTICAST_LAST
+
+    def _group_mac(self, dst: int, route: Route) -> bytes | None:
+        if route.type is RouteType.BROADCAST or dst == IP_MAX:
             return BROADCAST_MAC
-        if _MULTICAST_FIRST <= nexthop <= _MULTICAST_LAST:
-            return b"\x01\x00\x5e" + (nexthop & 0x7FFFFF).to_bytes(3, "big")
+        if _MULTICAST_FIRST <= dst <= _MULTICAST_LAST:
+            return b"\x01\x00\x5e" + (dst & 0x7FFFFF).to_bytes(3, "big")
         return None
 
 

@@ -67,8 +67,12 @@ class IpPath(ABC):
         """Split a packet into fragments of at most ``mtu`` bytes."""
 
     @abstractmethod
-    def _group_mac(self, nexthop: int, route: Route) -> bytes | None:
-        """Return the MAC address for a broadcast or multicast next hop; None for unicast."""
+    def _is_member(self, ip: int) -> bool:
+        """Report whether this namespace receives a broadcast or multicast address."""
+
+    @abstractmethod
+    def _group_mac(self, dst: int, route: Route) -> bytes | None:
+        """Return the MAC address for a broadcast or multicast address; None for unicast."""
 
     def hook(self, hook: Hook, packet: Packet, in_dev: str, out_dev: str) -> Drop | None:
         """Run a hook of netfilter, and add what it counted and tracked to the flow log."""
@@ -295,13 +299,26 @@ class IpPath(ABC):
             # Tunnels without Ethernet expect the nexthop in place of the MAC address.
             out.transmit(Skb.of(packet, out.mac if out.ethernet else pack_ip(nexthop), out.mac))
             return None
-        group = self._group_mac(nexthop, route)
+        group = self._group_mac(packet.dst, route)
         if group is not None:
+            if not packet.in_dev and self._is_member(packet.dst):
+                self._loop_copy(packet)
             out.transmit(Skb.of(packet, group, out.mac))
             return None
         # The device itself counts what it drops.
         self._ns.neigh.send(out, nexthop, packet)
         return None
+
+    def _loop_copy(self, packet: Packet) -> None:
+        """Deliver a local broadcast to this namespace too (ip_mc_output)."""
+        if packet.flow is not None:
+            packet.flow.cacheable = False
+        lo, copy = self._ns.lo, Packet(packet.data)
+        copy.ct = packet.ct
+        skb = Skb.of(copy, lo.mac, lo.mac)
+        skb.packet = copy
+        if lo.up:
+            self._ns.kernel.backlog(lo, skb)
 
     # -- out -------------------------------------------------------------------------------------
 

@@ -1,0 +1,154 @@
+"""The forwarding decisions of the switch that connects the machines' NICs.
+
+No process runs that switch: each NIC has its own copy of the table, in which a port is a peer's
+address.  Unlike a real switch it knows each machine's address and permanent MAC address, so the ARP
+requests and unicast traffic of a large cluster are never flooded.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.net.addr import Prefix
+
+# Entries in each of the tables of learned MAC addresses, claimed addresses and removed peers.  A
+# full table evicts its oldest entry.
+MAX_ENTRIES: Final = 4096
+AGEING_S: Final = 300.0  # of learned MAC addresses (IEEE 802.1D)
+# Storm control: the copies of flooded frames that one NIC may send per second, and in one burst.
+MAX_FLOODED_PER_S: Final = 4000
+
+
+def _no_address(ip: int) -> bool:
+    return False
+
+
+class SwitchTable:
+    """The peers of one NIC, and what it has learned from their frames."""
+
+    def __init__(self) -> None:
+        # The NIC's segment; None if all peers are on it.
+        self.subnet: Prefix | None = None
+        # Whether an address is planned for a machine, which may not be a peer yet.
+        self.is_planned: Callable[[int], bool] = _no_address
+        # False if a peer may be a real VXLAN endpoint or an earlier release, which send no frames.
+        self.all_send_frames = False
+        self._heard: set[int] = set()
+        # Machine addresses at which a server is reachable even while the machine is not.
+        self.servers: set[int] = set()
+        # Permanent MAC addresses by peer, and the reverse.
+        self.peers: dict[int, bytes] = {}
+        self._by_mac: dict[bytes, int] = {}
+        self._removed: dict[int, bytes] = {}
+        # Other source MAC addresses, with their peer and the time of their last frame.
+        self._learned: dict[bytes, tuple[int, float]] = {}
+        # Peers that also answer for the address of another machine, by that address.
+        self._claimants: dict[int, set[int]] = {}
+        # Peers outside ``subnet`` that broadcast to this NIC, because their own subnet is larger.
+        self._joined: set[int] = set()
+        self._flood_credit = 0.0
+        self._flooded_at = -math.inf
+
+    def add(self, ip: int, mac: bytes) -> None:
+        """Add or replace a peer."""
+        if ip in self.peers:
+            self.remove(ip)
+        self._removed.pop(ip, None)
+        self.peers[ip] = mac
+        self._by_mac[mac] = ip
+
+    def remove(self, ip: int) -> None:
+        """Remove a peer, if it exists."""
+        mac = self.peers.pop(ip, None)
+        if mac is not None:
+            self._by_mac.pop(mac, None)
+            self._joined.discard(ip)
+            self._heard.discard(ip)
+            if len(self._removed) >= MAX_ENTRIES:
+                del self._removed[next(iter(self._removed))]
+            self._removed[ip] = mac
+
+    def is_on_segment(self, peer: int) -> bool:
+        """Report whether frames reach a machine without the gateway."""
+        return self.subnet is None or peer in self.subnet or peer in self._joined
+
+    def is_machine(self, ip: int) -> bool:
+        """Report whether an address is that of a present, past or planned machine."""
+        return ip in self.peers or ip in self._removed or self.is_planned(ip)
+
+    def needs_proxy(self, ip: int) -> bool:
+        """Report whether the switch replies to ARP for a peer that does not reply itself."""
+        may_be_silent = ip in self.servers or not (self.all_send_frames or ip in self._heard)
+        return may_be_silent and ip in self.peers and self.is_on_segment(ip)
+
+    # -- learning --------------------------------------------------------------------------------
+
+    def learn(self, mac: bytes, peer: int, now: float) -> bool:
+        """Record the source of a frame; return True if a permanent address changed its port."""
+        if not self.all_send_frames and peer in self.peers:
+            self._heard.add(peer)
+        before = self._learned.pop(mac, None)
+        owner = self._by_mac.get(mac)
+        if self.peers.get(peer) != mac:
+            if len(self._learned) >= MAX_ENTRIES:
+                del self._learned[next(iter(self._learned))]
+            self._learned[mac] = (peer, now)
+        return owner is not None and (before is None) == (mac in self._learned)
+
+    def join(self, peer: int) -> None:
+        """Record that a peer has broadcast to this NIC."""
+        if peer in self.peers and not self.is_on_segment(peer):
+            self._joined.add(peer)
+
+    def add_claim(self, ip: int, peer: int) -> None:
+        """Send ARP requests for the machine address ``ip`` to ``peer`` too."""
+        if ip not in self._claimants and len(self._claimants) >= MAX_ENTRIES:
+            del self._claimants[next(iter(self._claimants))]
+        if peer in self.peers:
+            self._claimants.setdefault(ip, set()).add(peer)
+
+    # -- forwarding ------------------------------------------------------------------------------
+
+    def owner_of(self, mac: bytes) -> int | None:
+        """Return the peer whose permanent address this is, unless another peer uses it now."""
+        return None if mac in self._learned else self._by_mac.get(mac)
+
+    def port_of(self, mac: bytes, now: float) -> int | None:
+        """Return the peer that has a unicast address; None if it is unknown."""
+        learned = self._learned.get(mac)
+        if learned is not None:
+            if learned[0] in self.peers and now < learned[1] + AGEING_S:
+                return learned[0]
+            del self._learned[mac]
+        return self._by_mac.get(mac)
+
+    def was_removed(self, mac: bytes) -> bool:
+        """Report whether this is the permanent address of a removed peer."""
+        return mac in self._removed.values()
+
+    def responders(self, ip: int) -> list[int]:
+        """Return the peers that receive ARP requests for the address of a machine."""
+        candidates = (ip, *sorted(self._claimants.get(ip, set()) - {ip}))
+        return [peer for peer in candidates if peer in self.peers and self.is_on_segment(peer)]
+
+    def segment(self) -> list[int]:
+        """Return the peers on the segment; of those that share a NIC, the first."""
+        ports: dict[bytes, int] = {}
+        for peer, mac in self.peers.items():
+            if self.is_on_segment(peer):
+                ports.setdefault(mac, peer)
+        return list(ports.values())
+
+    def may_flood(self, copies: int, now: float) -> bool:
+        """Apply storm control to one frame."""
+        earned = (now - self._flooded_at) * MAX_FLOODED_PER_S
+        self._flood_credit = min(float(MAX_FLOODED_PER_S), self._flood_credit + earned)
+        self._flooded_at = now
+        if self._flood_credit < 1:
+            return False
+        self._flood_credit -= copies
+        return True
