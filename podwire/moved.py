@@ -25,7 +25,8 @@ _MOVES: Final = (
     (
         "emulator.cluster",
         "emulator.base.cpython",
-        "immortal order order_file order_recorder early_names",
+        "immortal order>code_layout order_file>profile_file order_recorder>profile_recorder "
+        "early_names>interned_strings",
     ),
     ("emulator", "emulator.net", "addr wire netstack>stack sim"),
     (
@@ -186,6 +187,7 @@ _GROUPED: Final = (
         "emulator.userland.shell.commands.kubectl.verbs.debugging",
         "attach describe exec logs portforward proxy",
     ),
+    ("emulator.net.stack.netfilter", "emulator.net.stack.netfilter", "unread>lazy"),
     ("etcd.core", "etcd.core.encoding", "bbolt crc32c gateway_json gojson protowire"),
     ("etcd.server", "etcd.server.crypto", "auth_hash>passwords auth_jwt>jwt selfcert"),
 )

@@ -8,7 +8,7 @@ meanwhile are handled by its next run, after a rest that grows as long as change
 The cost of a change is that of its own rules, whatever the numbers of services and endpoints, see
 ``core/writer.py``.  What no packet and no reader has asked for is not written: the rules of 1,000
 endpoints are their order alone until a connection to their service begins, and a small change
-waits for the next connection (``emulator/net/stack/netfilter/unread.py``, ``Netfilter.postpone``).
+waits for the next connection (``emulator/net/stack/netfilter/lazy.py``, ``Netfilter.postpone``).
 With 10,000 endpoints behind a service, one more takes a few ms in each node.
 """
 

@@ -17,7 +17,7 @@ from podwire.agents.kubeproxy.core.ruleset import missing_jumps
 from podwire.agents.kubeproxy.core.writer import Writer
 from podwire.agents.kubeproxy.proxier import Proxier
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.net.stack.netfilter.unread import Branches, LateChain
+from podwire.emulator.net.stack.netfilter.lazy import Branches, LateChain
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence

@@ -233,7 +233,7 @@ def _load(name: str, arguments: list[str] | None) -> Verb | None:
         module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:
             return cast("Verb", importlib.import_module(module))
-        from podwire.emulator.base.cpython.early_names import intern_early_names
+        from podwire.emulator.base.cpython.interned_strings import intern_early_names
 
         intern_early_names((*arguments, networks.DEFAULT))
 

@@ -146,7 +146,7 @@ def test_nothing_else_is_imported_before_the_names_of_nodes_exist() -> None:
     code = """
         import sys, typing
         before = {*sys.modules, "__future__"}
-        import podwire.emulator.base.cpython.early_names
+        import podwire.emulator.base.cpython.interned_strings
 
         assert all(name.startswith("podwire") for name in sys.modules.keys() - before)
     """

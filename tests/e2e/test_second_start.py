@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import podwire
+from podwire.emulator.base.cpython.code_layout import FEW_NODES
 from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
-from podwire.emulator.base.cpython.order import FEW_NODES
 from podwire.emulator.base.files.cache_files import MAX_BYTECODE, keep_bytecode
 from tests.support.harness import Podwire, wait_for
 

@@ -232,7 +232,9 @@ if __name__ == "__main__":
         if not module.name.endswith(".__main__"):
             importlib.import_module(module.name)
     from podwire.agents.apiserver.definitions import shapes
-    from podwire.emulator.base.cpython import immortal, order, order_file
+    from podwire.emulator.base.cpython import code_layout as order
+    from podwire.emulator.base.cpython import immortal
+    from podwire.emulator.base.cpython import profile_file as order_file
     from podwire.emulator.base.cpython.memory import use_large_pages
     from podwire.emulator.cluster.components import preload
     from podwire.emulator.cluster.spec import cluster_file as spec

@@ -16,11 +16,11 @@ from podwire.agents.kubelet.api.server import server_context
 from podwire.agents.kubelet.container import Container
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.iptables import first_rules
+from podwire.emulator.base.cpython.code_layout import FEW_NODES, move_code_together
 from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS, make_all_immortal
 from podwire.emulator.base.cpython.memory import fill_gaps, fill_pools
-from podwire.emulator.base.cpython.order import FEW_NODES, move_code_together
-from podwire.emulator.base.cpython.order_file import OrderFile
-from podwire.emulator.base.cpython.order_recorder import OrderRecorder
+from podwire.emulator.base.cpython.profile_file import OrderFile
+from podwire.emulator.base.cpython.profile_recorder import OrderRecorder
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_role import kubeconfig
 from podwire.emulator.cluster.components.roles import is_crowd, roles_of

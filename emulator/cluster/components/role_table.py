@@ -14,8 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.cpython.order import FEW_NODES, intern_names
-from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.cpython.code_layout import FEW_NODES, intern_names
+from podwire.emulator.base.cpython.profile_file import OrderFile
 from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.cluster.supervisor.process import run_role
 from podwire.emulator.cluster.supervisor.zygote import NODES

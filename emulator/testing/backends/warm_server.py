@@ -20,10 +20,10 @@ from typing import Final, NoReturn
 
 import msgpack
 
+from podwire.emulator.base.cpython.code_layout import intern_names, move_code_together
 from podwire.emulator.base.cpython.immortal import make_all_immortal
 from podwire.emulator.base.cpython.memory import fill_gaps, use_large_pages
-from podwire.emulator.base.cpython.order import intern_names, move_code_together
-from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.cpython.profile_file import OrderFile
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.base.tls.buffers import warm_up_handshakes

@@ -33,11 +33,11 @@ from podwire.emulator.net.stack.netfilter.conntrack.table import NF_CONNTRACK_MA
 from podwire.emulator.net.stack.netfilter.edit import TableEdit
 from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
 from podwire.emulator.net.stack.netfilter.iptables.restore import restore, restore_in_steps
+from podwire.emulator.net.stack.netfilter.lazy import make_branches, make_chains
 from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
 from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset, Stage
 from podwire.emulator.net.stack.netfilter.rules import TABLES, Chain, RuleSpec, Shape, Table
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
-from podwire.emulator.net.stack.netfilter.unread import make_branches, make_chains
 from podwire.emulator.net.stack.netfilter.walk import Walker
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP, Drop, Packet
 
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from podwire.emulator.net.stack.netfilter.unread import Branches, LateChain
+    from podwire.emulator.net.stack.netfilter.lazy import Branches, LateChain
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
 _ENTERS: Final = (Hook.PREROUTING, Hook.OUTPUT)

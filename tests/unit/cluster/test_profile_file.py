@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.base.cpython import order_file
-from podwire.emulator.base.cpython.early_names import early_file
-from podwire.emulator.base.cpython.order import Order
-from podwire.emulator.base.cpython.order_file import MAX_BYTES, OrderFile
+from podwire.emulator.base.cpython import profile_file as order_file
+from podwire.emulator.base.cpython.code_layout import Order
+from podwire.emulator.base.cpython.interned_strings import early_file
+from podwire.emulator.base.cpython.profile_file import MAX_BYTES, OrderFile
 from podwire.emulator.base.files.cache_files import MAX_FILES, cache_folder
 
 ORDER = Order({"json": frozenset({"loads", "dumps"})}, ("loads", "dumps"), True, is_current=True)

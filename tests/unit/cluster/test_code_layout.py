@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from podwire.emulator.base.cpython import order
-from podwire.emulator.base.cpython.order import Order, order_of
+from podwire.emulator.base.cpython import code_layout as order
+from podwire.emulator.base.cpython.code_layout import Order, order_of
 
 if TYPE_CHECKING:
     from types import FunctionType

@@ -14,8 +14,8 @@ import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.cpython import early_names
-from podwire.emulator.base.cpython.order import Order
+from podwire.emulator.base.cpython import interned_strings as early_names
+from podwire.emulator.base.cpython.code_layout import Order
 from podwire.emulator.base.files.cache_files import cache_folder, write_user_file
 from podwire.emulator.base.files.user_files import read_user_file
 

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.base.cpython import early_names
-from podwire.emulator.base.cpython.early_names import early_file, intern_early_names
-from podwire.emulator.base.cpython.order import Order
-from podwire.emulator.base.cpython.order_file import OrderFile
+from podwire.emulator.base.cpython import interned_strings as early_names
+from podwire.emulator.base.cpython.code_layout import Order
+from podwire.emulator.base.cpython.interned_strings import early_file, intern_early_names
+from podwire.emulator.base.cpython.profile_file import OrderFile
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,8 +9,8 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables
+from podwire.emulator.net.stack.netfilter.lazy import Branches, LateChain
 from podwire.emulator.net.stack.netfilter.rules import RuleSpec
-from podwire.emulator.net.stack.netfilter.unread import Branches, LateChain
 from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire import ipv4
 from podwire.emulator.net.wire.tcp import SYN, Tcp

@@ -15,14 +15,14 @@ from dataclasses import replace
 from types import FunctionType
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.cpython.order import all_functions, order_of
+from podwire.emulator.base.cpython.code_layout import all_functions, order_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
     from typing import Any
 
-    from podwire.emulator.base.cpython.order import Order
-    from podwire.emulator.base.cpython.order_file import OrderFile
+    from podwire.emulator.base.cpython.code_layout import Order
+    from podwire.emulator.base.cpython.profile_file import OrderFile
     from podwire.emulator.host.role import RoleEnv
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]

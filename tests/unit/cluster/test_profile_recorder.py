@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.cpython import order, order_recorder
-from podwire.emulator.base.cpython.order import Order, move_code_together
-from podwire.emulator.base.cpython.order_file import OrderFile
-from podwire.emulator.base.cpython.order_recorder import Coverage, OrderRecorder
+from podwire.emulator.base.cpython import code_layout as order
+from podwire.emulator.base.cpython import profile_recorder as order_recorder
+from podwire.emulator.base.cpython.code_layout import Order, move_code_together
+from podwire.emulator.base.cpython.profile_file import OrderFile
+from podwire.emulator.base.cpython.profile_recorder import Coverage, OrderRecorder
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.host.role import RoleEnv
 
