@@ -10,10 +10,13 @@ from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATIO
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 
     from podwire.emulator.base.eras import ApiServerBehavior
     from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.net.events import Event
+
+    TopologyEvents = Callable[[], AsyncGenerator[Event]]
 
 # The real server's default of --max-request-body-bytes (3 MiB).
 MAX_BODY_BYTES: Final = 3 * 1024 * 1024
@@ -41,6 +44,8 @@ EVENTS_BEFORE_TRIM: Final = 500
 MAX_WATCH_BACKLOG: Final = 10_000
 # Between two bookmarks of an idle watch (cacher bookmarkFrequency).
 BOOKMARK_PERIOD_S: Final = 60.0
+# Streams the emulated network's events; the user must be allowed to watch all nodes and pods.
+TOPOLOGY_PATH: Final = "/podwire/topology"
 # How often a watch without events checks whether its client is still connected.
 WATCH_LIVENESS_S: Final = 15.0
 # A watch without timeoutSeconds lasts this long to twice this long (--min-request-timeout).
@@ -150,3 +155,5 @@ class ApiServerConfig:
     accounts: Mapping[str, tuple[Mapping[str, Any], ...]] = field(default_factory=dict)
     # Signs the tokens of the cluster's own programs (rbac/component_tokens.py).
     component_key: str = field(default="", repr=False)
+    # The source of TOPOLOGY_PATH; None for a server outside a Podwire cluster.
+    topology_events: TopologyEvents | None = None

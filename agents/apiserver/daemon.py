@@ -197,6 +197,7 @@ async def serve_at(
         env.log,
         has_old_proxy=config.behavior.has_proxy_prefix,
         gate=gate,
+        topology_events=config.topology_events,
     )
     trust = _trust(config)
     async with asyncio.TaskGroup() as group:

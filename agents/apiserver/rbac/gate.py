@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.authentication.authenticator import user_object
+from podwire.agents.apiserver.config import TOPOLOGY_PATH
 from podwire.agents.apiserver.rbac.core import reviews
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, refusal
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
@@ -48,6 +49,9 @@ class Gate:
     async def admit(self, request: Request, user: UserInfo) -> UserInfo:
         """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
         asked = attributes_of(request.method, request.path, request.query)
+        is_topology = request.path == TOPOLOGY_PATH
+        if is_topology:
+            asked = Attributes("watch", "", "nodes")
         wanted = impersonation(request.headers.items())
         if asked.resource and (MASTERS not in user.groups or wanted is not None):
             # What was granted before this request counts for it.
@@ -57,6 +61,8 @@ class Gate:
                 self._require(user, need)
             user = wanted.user
         self._require(user, asked)
+        if is_topology:  # its faults name pods of all namespaces
+            self._require(user, Attributes("watch", "", "pods"))
         if (node := node_of(user)) and (why := foreign(node, asked, self._pods)):
             raise forbidden(asked.resource, asked.group, asked.name, why)
         return user

@@ -83,7 +83,7 @@ def run(args: argparse.Namespace) -> int:
 async def _watch(args: argparse.Namespace) -> int:
     if args.role:
         raise UsageError("--watch follows the whole cluster; omit the names of components")
-    stream = await events_of(args.name)
+    stream = events_of(args.name)
     event = await anext(stream)
     with contextlib.suppress(PodwireError):
         while True:

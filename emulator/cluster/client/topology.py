@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.status import fetch_status, supervisor_of
@@ -29,15 +30,13 @@ async def follow(supervisor: SupervisorClient) -> AsyncGenerator[events.Event]:
 
 
 async def events_of(cluster: str) -> AsyncGenerator[events.Event]:
-    """Return ``follow`` for a cluster of processes; raises UsageError if it is not running."""
+    """Like ``follow``, for the cluster of processes that has this name."""
     status = await fetch_status(cluster)
     if status["supervisor"] is not None:
-        return follow(supervisor_of(status))
-    return _poll(cluster, events.History(Topology.from_json(status["topology"])))
-
-
-async def _poll(cluster: str, history: events.History) -> AsyncGenerator[events.Event]:
-    version = None
+        async with contextlib.aclosing(follow(supervisor_of(status))) as source:
+            async for event in source:
+                yield event
+    history, version = events.History(Topology.from_json(status["topology"])), None
     while True:
         for event in history.since(version):
             yield event

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import gc
 from typing import TYPE_CHECKING, Final
 
@@ -21,10 +22,12 @@ from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     import socket
+    from collections.abc import AsyncGenerator
 
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.events import Event
 
 # New objects after which the collector looks at them.  Requests leave few cycles, and with Python's
 # 700 the search would be a tenth of their time.
@@ -80,6 +83,13 @@ def import_code() -> None:
         table.load(name)
 
 
+def _topology_events(cluster: str) -> AsyncGenerator[Event]:
+    # Only the dashboard needs the client's code.
+    from podwire.emulator.cluster.client.topology import events_of
+
+    return events_of(cluster)
+
+
 def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeConfig:
     """The access to the API server of a role that is the user ``user``."""
     ca_pem = credentials.ca.read_text()
@@ -125,6 +135,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,
+        topology_events=functools.partial(_topology_events, plan.spec.name),
         component_key=credentials.token(NODE),
         accounts={plan.spec.network.account: tuple(network.rules)} if network.rules else {},
     )
