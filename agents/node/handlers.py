@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, cast
 
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.agents.node.full_tables import FullTables
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.joined_programs import JoinedPrograms
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
+    from podwire.emulator.host.control.node_messages import NodeStatus
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -181,9 +182,9 @@ class Handlers:
             return ""
         return name_of_dns(kubelet.service_at(format_ip(address)))
 
-    async def _status(self, call: Call) -> dict[str, Any]:
+    async def _status(self, call: Call) -> NodeStatus:
         config, services, transport = self._config, self._services, self._uplink.transport
-        return {
+        status: NodeStatus = {
             "name": config.name,
             "ip": format_ip(config.ip),
             "underlay": config.host,
@@ -192,7 +193,6 @@ class Handlers:
             "kubelet_port": config.kubelet_port,
             "etcd_endpoints": list(config.etcd_endpoints),
             "network": config.pod_network.name,
-            **config.pod_network.node_status(config.host, config.control_socket),
             "pid": os.getpid(),
             "ready": services.is_ready,
             "waiting_for": sorted(services.waiting_for),
@@ -208,3 +208,5 @@ class Handlers:
             "external_services": self._uplink.host_ports.external_services(),
             "network_status": {} if services.pods is None else services.pods.status(),
         }
+        added = config.pod_network.node_status(config.host, config.control_socket)
+        return cast("NodeStatus", {**status, **added})

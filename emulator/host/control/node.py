@@ -109,8 +109,12 @@ class NodeClient(TypedClient):
         ``service_version`` is for Services alone, and also waits for their DNS names.  Returns the
         monotonic time at which the newest rules were applied.
         """
-        versions = {"resource_version": resource_version, "service_version": service_version}
-        return cast("float", await self._call(NodeMethod.UNTIL_APPLIED, **versions))
+        applied_at = await self._call(
+            NodeMethod.UNTIL_APPLIED,
+            resource_version=resource_version,
+            service_version=service_version,
+        )
+        return cast("float", applied_at)
 
     # Membership
 
