@@ -12,7 +12,7 @@ from podwire.agents.cni.conf import load_conf
 from podwire.agents.cni.errors import CniError
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery.hostports import container_ports
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, join_host_port, parse_ip
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.net.stack.packet import UDP
 
@@ -92,7 +92,7 @@ def _mapping_rules(mapping: PortMapping, ip: str, subnet: str) -> Iterator[list[
     port = [*to, "-p", mapping.protocol, "--dport", str(mapping.host_port)]
     yield ["-s", subnet, *port, "-j", _SETMARK]
     yield ["-s", "127.0.0.1/32", *port, "-j", _SETMARK]
-    yield [*port, "-j", "DNAT", "--to-destination", f"{ip}:{mapping.container_port}"]
+    yield [*port, "-j", "DNAT", "--to-destination", join_host_port(ip, mapping.container_port)]
 
 
 def set_up(

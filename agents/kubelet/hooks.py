@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core.texts import EXECUTABLE_NOT_FOUND
 from podwire.agents.kubelet.http_get import HttpGet
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import Buffer, os_error_text
 from podwire.emulator.userland.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
 
@@ -65,6 +66,6 @@ async def _http(request: HttpGet, node: StackNetwork, version: str) -> str:
         return f'Get "{request.url}": EOF'
     except OSError as error:
         text = os_error_text(error).lower()
-        address = f"{request.host}:{request.port}"
+        address = join_host_port(request.host, request.port)
         return f'Get "{request.url}": dial tcp {address}: connect: {text}'
     return ""

@@ -6,6 +6,7 @@ import functools
 import ssl
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.http import Exchange
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ class HttpGet(NamedTuple):
     @property
     def url(self) -> str:
         """As error texts name it."""
-        return f"{self.scheme}://{self.host}:{self.port}{self.path}"
+        return f"{self.scheme}://{join_host_port(self.host, self.port)}{self.path}"
 
     async def send(self, node: StackNetwork, agent: str, version: str) -> int:
         """Send the request, and return the status of the answer.
@@ -60,7 +61,7 @@ class HttpGet(NamedTuple):
         """
         minor = ".".join(version.lstrip("v").split(".")[:2])
         own = {
-            "host": ("Host", f"{self.host}:{self.port}"),
+            "host": ("Host", join_host_port(self.host, self.port)),
             "user-agent": ("User-Agent", f"{agent}/{minor}"),
             "accept": ("Accept", "*/*"),
         }

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.kubelet.core.texts import EXECUTABLE_NOT_FOUND
 from podwire.agents.kubelet.http_get import HttpGet
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.context import READ_BYTES, Buffer, os_error_text
 from podwire.emulator.userland.shell.http import BadReplyError, EmptyReplyError, ShortBodyError
 
@@ -64,7 +65,7 @@ async def _http(
                 "(Client.Timeout exceeded while awaiting headers)",
             )
         text = os_error_text(error).lower()
-        address = f"{request.host}:{request.port}"
+        address = join_host_port(request.host, request.port)
         return ProbeResult(False, f'Get "{url}": dial tcp {address}: connect: {text}')
     if 200 <= status < 400:
         return ProbeResult(True, "ok")
@@ -78,10 +79,10 @@ async def _tcp(probe: ProbeSpec, container: Container, node: StackNetwork) -> Pr
         async with asyncio.timeout(probe.timeout_s):
             _, writer = await node.open_connection(host, port)
     except TimeoutError:
-        return ProbeResult(False, f"dial tcp {host}:{port}: i/o timeout")
+        return ProbeResult(False, f"dial tcp {join_host_port(host, port)}: i/o timeout")
     except OSError as error:
         text = os_error_text(error).lower()
-        return ProbeResult(False, f"dial tcp {host}:{port}: connect: {text}")
+        return ProbeResult(False, f"dial tcp {join_host_port(host, port)}: connect: {text}")
     writer.close()
     return ProbeResult(True, "ok")
 
@@ -92,7 +93,8 @@ async def _grpc(probe: ProbeSpec, container: Container, node: StackNetwork) -> P
 
     host = container.sandbox.ip
     port = container.spec.port(probe.detail.get("port"))
-    question = HealthQuestion(f"{host}:{port}", str(probe.detail.get("service") or ""))
+    address = join_host_port(host, port)
+    question = HealthQuestion(address, str(probe.detail.get("service") or ""))
     writer = None
     try:
         async with asyncio.timeout(probe.timeout_s):
@@ -106,12 +108,12 @@ async def _grpc(probe: ProbeSpec, container: Container, node: StackNetwork) -> P
             return ProbeResult(False, text)
         return ProbeResult(
             False,
-            f'timeout: failed to connect service "{host}:{port}" within {probe.timeout_s:g}s: '
+            f'timeout: failed to connect service "{address}" within {probe.timeout_s:g}s: '
             "context deadline exceeded",
         )
     except OSError as error:
         text = os_error_text(error).lower()
-        return ProbeResult(False, f'error: failed to connect service at "{host}:{port}": {text}')
+        return ProbeResult(False, f'error: failed to connect service at "{address}": {text}')
     finally:
         if writer is not None:
             writer.close()

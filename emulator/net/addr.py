@@ -88,6 +88,11 @@ def is_loopback(ip: int) -> bool:
     return ip >> 24 == 127 or ip == V6 | 1
 
 
+def is_multicast(ip: int) -> bool:
+    """Return True for 224.0.0.0/4 and ff00::/8."""
+    return ip >> 28 == 0xE or ip >> 120 == V6 >> 120 | 0xFF
+
+
 def pack_ip(ip: int) -> bytes:
     """Return the 4 or 16 bytes of an address in network order."""
     return (ip ^ V6).to_bytes(16, "big") if ip > IP_MAX else ip.to_bytes(4, "big")
@@ -229,6 +234,14 @@ class Prefix(NamedTuple):
         if not 0 <= index < self.size:
             raise UsageError(f"{self} has no address at index {index}")
         return Addr(self.network + index)
+
+
+def prefix_or_none(text: str, *, strict: bool = True) -> Prefix | None:
+    """Parse a prefix of either family, like ``Prefix.parse_any``; return None for other text."""
+    try:
+        return Prefix.parse_any(text, strict=strict)
+    except UsageError:
+        return None
 
 
 def is_port(text: str) -> bool:

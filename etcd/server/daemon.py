@@ -6,6 +6,7 @@ import asyncio
 import resource
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.addr import join_host_port
 from podwire.etcd.core.http2.frames import PREFACE
 from podwire.etcd.server.grpc_server import GrpcServerConnection
 from podwire.etcd.server.keepalive import keep_alive
@@ -132,7 +133,7 @@ class EtcdServer:
     def endpoint(self) -> str:
         """The address clients dial, ``host:port``."""
         host = self.config.listen_host
-        return f"[{host}]:{self.port}" if ":" in host else f"{host}:{self.port}"
+        return join_host_port(host, self.port)
 
     async def start(self) -> None:
         """Recover and listen; UsageError for an unusable directory or a port in use."""

@@ -7,13 +7,13 @@ server/etcdmain/{config,help}.go, server/embed/config.go.
 
 from __future__ import annotations
 
-import ipaddress
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.net.addr import address_or_none
 from podwire.etcd.core.identity import DEFAULT_PEER_URL, DEFAULT_TOKEN
 from podwire.etcd.server.config import EtcdConfig, ListenAddress
 
@@ -460,8 +460,6 @@ def _address(flag: str, url: str, *, secure: bool) -> ListenAddress:
         return ListenAddress("", 0, tls, host)
     if host == "localhost":
         return ListenAddress("127.0.0.1", port, tls)
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        raise UsageError(f"{flag}: expected IP in URL for binding ({url})") from None
+    if address_or_none(host) is None:
+        raise UsageError(f"{flag}: expected IP in URL for binding ({url})")
     return ListenAddress(host, port, tls)

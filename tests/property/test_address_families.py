@@ -28,6 +28,8 @@ NETWORKS = st.builds(
 @given(ADDRESSES)
 @example(ipaddress.ip_address("::"))
 @example(ipaddress.ip_address("::1"))
+@example(ipaddress.ip_address("ff02::1"))
+@example(ipaddress.ip_address("224.0.0.1"))
 @example(ipaddress.ip_address("::ffff:1.2.3.4"))
 def test_addresses_agree_with_ipaddress(theirs: Address) -> None:
     ours = parse_address(theirs.exploded)
@@ -37,6 +39,7 @@ def test_addresses_agree_with_ipaddress(theirs: Address) -> None:
     assert (addr.ip_version(ours), addr.pack_ip(ours)) == (theirs.version, theirs.packed)
     assert addr.unmapped(ours) == (ours if mapped is None else int(mapped))
     assert addr.is_loopback(addr.unmapped(ours)) == (mapped or theirs).is_loopback
+    assert addr.is_multicast(addr.unmapped(ours)) == (mapped or theirs).is_multicast
 
 
 @given(NETWORKS, NETWORKS, ADDRESSES)
@@ -58,7 +61,7 @@ def test_prefixes_agree_with_ipaddress(one, other, ip: Address) -> None:
     "text", [":", "1::2::3", "fe80::1%eth0", "[::1]", "::/129", "::1/64", "::/", "::/" + "1" * 5000]
 )
 def test_invalid_ipv6_text_is_rejected(text: str) -> None:
-    assert addr.address_or_none(text) is None
+    assert addr.address_or_none(text) is addr.prefix_or_none(text) is None
     with pytest.raises(UsageError, match=r"not an IPv6|host bits"):
         Prefix.parse_any(text)
 

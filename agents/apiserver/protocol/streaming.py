@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from aiohttp import web
 from yarl import URL
 
 from podwire.agents.apiserver.config import WATCH_LIVENESS_S
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.addr import is_loopback, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -61,8 +62,8 @@ def refuse_foreign_page(request: web.BaseRequest) -> None:
         return
     try:
         host = URL(origin).host or ""
-        is_local = host == "localhost" or ipaddress.ip_address(host).is_loopback
-    except ValueError:
+        is_local = host == "localhost" or is_loopback(parse_address(host))
+    except (ValueError, UsageError):
         is_local = False
     if not is_local:
         text = f'forbidden: a page from "{origin}" cannot open a WebSocket here'

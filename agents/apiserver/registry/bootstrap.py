@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.apiserver.storage.cache import object_key
@@ -21,6 +20,7 @@ from podwire.emulator.kube.apimachinery.kinds.scheduling.priorityclass import SY
 from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json, name_of, namespace_of
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
     import logging
@@ -60,7 +60,7 @@ async def run(
     ``trust`` is the ConfigMap for extension servers.  The ``others`` are only for a new cluster:
     controllers care for them.
     """
-    ipaddress.ip_address(advertise_ip)
+    parse_address(advertise_ip)
     await _ensure(objects, [_Wanted(CUSTOM_RESOURCE_DEFINITION, "", dict(x)) for x in definitions])
     wanted = [_Wanted(NAMESPACE, "", {"metadata": {"name": name}}) for name in NAMESPACES]
     for name, (value, description) in SYSTEM_CLASSES.items():

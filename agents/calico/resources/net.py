@@ -8,7 +8,7 @@ from __future__ import annotations
 import functools
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Addr, Prefix, address_or_none, unmapped
+from podwire.emulator.net.addr import Addr, Prefix, address_or_none, prefix_or_none, unmapped
 
 
 def read_ip(text: str) -> Addr:
@@ -26,7 +26,7 @@ def read_cidr(text: str, *, strict: bool = False) -> Prefix:
 
     With ``strict`` host bits are an error; otherwise they are cleared.
     """
-    try:
-        return Prefix.parse_any(text, strict=strict)
-    except UsageError:
-        raise UsageError(f"invalid CIDR address: {text}") from None
+    prefix = prefix_or_none(text, strict=strict)
+    if prefix is None:
+        raise UsageError(f"invalid CIDR address: {text}")
+    return prefix

@@ -6,7 +6,6 @@ names while the subset's ports stay.
 
 from __future__ import annotations
 
-import ipaddress
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import (
@@ -29,6 +28,7 @@ from podwire.emulator.kube.client.meta import (
     uid_of,
 )
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES
+from podwire.emulator.net.addr import ip_version, parse_address
 
 if TYPE_CHECKING:
     import random
@@ -96,7 +96,7 @@ def _slice(endpoints: Object, subset: Mapping[str, Any]) -> Object:
         _endpoint(address, ready=ready)
         for field, ready in (("addresses", True), ("notReadyAddresses", False))
         for address in subset.get(field) or ()
-        if ipaddress.ip_address(address["ip"]).version == 4
+        if ip_version(parse_address(address["ip"])) == 4
     ]
     annotations = {k: v for k, v in annotations_of(endpoints).items() if k not in _NOT_COPIED}
     meta: Object = {

@@ -7,7 +7,6 @@ one is written (flannel, pkg/subnet/subnet.go and pkg/backend/vxlan).
 
 from __future__ import annotations
 
-import ipaddress
 import json
 import re
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -93,7 +92,10 @@ def parse_key(text: str) -> LeaseKey | None:
         subnet = Prefix.of(parse_ip(address), int(length))
         ipv6 = ""
         if address6 is not None:
-            ipv6 = str(ipaddress.IPv6Network(f"{address6}/{length6}", strict=False))
+            subnet6 = Prefix.parse_any(f"{address6}/{length6}", strict=False)
+            if subnet6.version != 6:
+                return None
+            ipv6 = str(subnet6)
     except (UsageError, ValueError):
         return None
     return LeaseKey(subnet, ipv6)

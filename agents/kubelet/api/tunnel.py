@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from aiohttp import web
 
 from podwire.agents.kubelet.api.http_proxy import CONNECT_TIMEOUT_S, cause_of
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.aio.relay import join
 from podwire.emulator.net.aio.taken_over import taken_over
 
@@ -33,7 +34,7 @@ async def serve_tunnel(request: web.Request, network: StackNetwork) -> web.Strea
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             far = await network.open_connection(host, port)
     except OSError as error:
-        raise web.HTTPServiceUnavailable(text=cause_of(error, f"{host}:{port}")) from None
+        raise web.HTTPServiceUnavailable(text=cause_of(error, join_host_port(host, port))) from None
     try:
         async with taken_over(request, _ACCEPTED) as near:
             await join(near, far)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from podwire.emulator.base.eras import MODERN
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, join_host_port, parse_ip, split_host_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -97,7 +97,7 @@ class Endpoint(NamedTuple):
     node_hints: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        return f"{self.ip}:{self.port}"
+        return join_host_port(self.ip, self.port)
 
 
 def _ipv4(values: Iterable[Any]) -> tuple[str, ...]:
@@ -207,7 +207,7 @@ class Backends(NamedTuple):
         """All endpoints, sorted by their text."""
         found = dict(self.others)
         for text, is_local in self.plain.items():
-            ip, _, port = text.partition(":")
+            ip, port = split_host_port(text)
             found[text] = Endpoint(ip, int(port), is_local)
         return [found[text] for text in sorted(found)]
 

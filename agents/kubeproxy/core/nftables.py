@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, overload
 
 from podwire.agents.kubeproxy.core.names import name_hash
 from podwire.agents.kubeproxy.core.ruleset import MASQUERADE_MARK, NodePort
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, parse_ip, split_host_port
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.netfilter.matches.sctp import SCTP
 from podwire.emulator.net.stack.netfilter.nftables.ruleset import DSTNAT, FILTER, SRCNAT
@@ -318,7 +318,7 @@ def make_endpoint(service: ServicePort, endpoint: str, chain: str) -> Chain:
 
 
 def _endpoint_rules(protocol: str, endpoint: str, affinity: str) -> list[Rule]:
-    text, _, port = endpoint.partition(":")
+    text, port = split_host_port(endpoint)
     ip = parse_ip(text)
     rules = [Rule((Address("saddr", (Prefix(ip, 32),)), _MASQUERADE))]
     if affinity:

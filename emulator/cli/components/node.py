@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-import ipaddress
 import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
@@ -21,7 +20,7 @@ from podwire.emulator.cli.components.single_role import (
 from podwire.emulator.cluster.client.status import ANSWER_TIMEOUT_S
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec, check_node_name
 from podwire.emulator.host.control.client import ServerClient
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip, is_multicast, parse_ip
 
 if TYPE_CHECKING:
     import argparse
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
 
 POLL_S: Final = 0.1
-_BROADCAST: Final = ipaddress.IPv4Address(0xFFFFFFFF)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -127,8 +125,8 @@ def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
         except OSError as error:
             reason = error.strerror or error
             raise UsageError(f"--server: cannot reach {plan.api_host} ({reason})") from None
-    address = ipaddress.IPv4Address(parse_ip(check_ip("--underlay", given)))
-    if address.is_unspecified or address.is_multicast or address == _BROADCAST:
+    address = parse_ip(check_ip("--underlay", given))
+    if address in (0, IP_MAX) or is_multicast(address):
         raise UsageError(
             f"--underlay: other nodes cannot send to {given}; specify a host address that they "
             "can reach, or omit the option"

@@ -5,7 +5,6 @@ Every field of the configuration has its effect, or is listed as unsupported, or
 
 from __future__ import annotations
 
-import ipaddress
 from typing import TYPE_CHECKING, Any, Final
 
 import yaml
@@ -22,6 +21,7 @@ from podwire.emulator.cluster.spec.kind_config.validation import (
     validated,
 )
 from podwire.emulator.cluster.spec.plan import API_PORT
+from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -122,10 +122,10 @@ class Translation:
         return found
 
     def _network(
-        self, networking: Object, pods: ipaddress.IPv4Network, node_prefix: int | None, nodes: int
+        self, networking: Object, pods: Prefix, node_prefix: int | None, nodes: int
     ) -> Object:
         length = node_prefix or _NODE_PREFIX
-        bits, where = length - pods.prefixlen, f"networking.podSubnet: {pods}"
+        bits, where = length - pods.length, f"networking.podSubnet: {pods}"
         if not 0 <= bits <= _MAX_SUBNET_BITS:
             reject([f"{where} cannot be divided into node subnets of /{length} by kubeadm"])
         if networking["disableDefaultCNI"]:
@@ -139,7 +139,7 @@ class Translation:
         # kindnet has a route to every node, no tunnel, and enforces NetworkPolicies.
         network = {"type": "flannel", "podCIDR": str(pods), "backend": "host-gw"}
         # flannel needs at least four subnets and does not use the first.
-        length = max(length, pods.prefixlen + max(2, nodes.bit_length()))
+        length = max(length, pods.length + max(2, nodes.bit_length()))
         return {**network, "subnetLen": length, "networkPolicies": True}
 
     def _read_proxy_mode(self, mode: str) -> None:
@@ -212,15 +212,15 @@ class Translation:
         return ports
 
     def _place_api_server(
-        self, networking: Object, node: Object, index: int, taken: tuple[ipaddress.IPv4Network, ...]
+        self, networking: Object, node: Object, index: int, taken: tuple[Prefix, ...]
     ) -> None:
         """Give the API server the address of the first control plane, and publish its port."""
-        candidates = [ipaddress.IPv4Network(each) for each in _NODE_NETWORKS]
+        candidates = [Prefix.parse(each) for each in _NODE_NETWORKS]
         free = (each for each in candidates if not any(map(each.overlaps, taken)))
         network = next(free, candidates[0])
         if network != candidates[0]:
             self._file["nodeNetwork"] = {"cidr": str(network)}
-        node["ip"] = str(network.network_address + FIRST_NODE_OFFSET + index)
+        node["ip"] = format_ip(network.network + FIRST_NODE_OFFSET + index)
         self._file["controlPlane"] = {"ip": node["ip"]}
         address, port = networking["apiServerAddress"], networking["apiServerPort"]
         if ":" in address:
@@ -262,7 +262,7 @@ def _target(patch: Object) -> str:
     return " ".join(str(patch[key]) for key in ("apiVersion", "kind") if patch.get(key)) or "it"
 
 
-def _ipv4(subnets: str, default: str) -> ipaddress.IPv4Network:
+def _ipv4(subnets: str, default: str) -> Prefix:
     """The IPv4 subnet of a valid list; a dual-stack cluster has two."""
     found = next((each for each in subnets.split(",") if ":" not in each), default)
-    return ipaddress.IPv4Network(found, strict=False)
+    return Prefix.parse(found, strict=False)

@@ -6,13 +6,13 @@ validation of subnets.
 
 from __future__ import annotations
 
-import ipaddress
 import re
 import tomllib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.kind_config.decoding import default_node
+from podwire.emulator.net.addr import address_or_none, prefix_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -102,18 +102,16 @@ def _networking_problems(networking: Object) -> Iterator[str]:
 def _subnet_problem(field: str, text: str, versions: tuple[int, ...]) -> str:
     subnets = []
     for each in text.split(","):
-        try:
-            if not each.partition("/")[2].isdecimal():
-                raise ValueError(each)
-            subnets.append(ipaddress.ip_network(each, strict=False))
-        except ValueError:
+        subnet = prefix_or_none(each, strict=False) if "/" in each else None
+        if subnet is None:
             return f"is not a CIDR, such as {_DEFAULT_SUBNETS[field][versions[0]]}"
+        subnets.append(subnet)
     found = [subnet.version for subnet in subnets]
     if len(set(found)) < len(found) or not set(found) <= set(versions):
         families = " and one ".join(f"IPv{each} CIDR" for each in versions)
         return f"does not match networking.ipFamily, which allows one {families}"
     if field == "serviceSubnet" and any(
-        subnet.version == 4 and subnet.prefixlen < MIN_SERVICE_PREFIX for subnet in subnets
+        subnet.version == 4 and subnet.length < MIN_SERVICE_PREFIX for subnet in subnets
     ):
         return f"is too large for kubeadm; use /{MIN_SERVICE_PREFIX} or a longer prefix"
     return ""
@@ -166,7 +164,5 @@ def _port(path: str, port: int, lowest: int) -> Iterator[str]:
 
 
 def _address(path: str, address: str) -> Iterator[str]:
-    try:
-        ipaddress.ip_address(address or "0.0.0.0")
-    except ValueError:
+    if address and address_or_none(address) is None:
         yield f"{path}: {address!r} is not an IP address"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import posixpath
 import tomllib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -12,6 +11,7 @@ from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.host.oci.core.documents import ImageError
 from podwire.emulator.host.oci.core.references import DEFAULT_REGISTRY
 from podwire.emulator.host.oci.core.registries import url_origin
+from podwire.emulator.net import addr
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -56,10 +56,8 @@ class Endpoint(NamedTuple):
 
 def is_loopback(hostname: str) -> bool:
     """Return whether a host, without port or brackets, is this machine."""
-    try:
-        return ipaddress.ip_address(hostname).is_loopback
-    except ValueError:
-        return hostname == "localhost"
+    ip = addr.address_or_none(hostname)
+    return hostname == "localhost" if ip is None else addr.is_loopback(addr.unmapped(ip))
 
 
 def directory_names(host: str) -> list[str]:

@@ -6,56 +6,57 @@ are read as decimal, and IPv4 addresses mapped into IPv6.  Newer fields want the
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.net.addr import (
+    V6,
+    Addr,
+    Prefix,
+    address_or_none,
+    format_ip,
+    ip_version,
+    is_loopback,
+    is_multicast,
+    pack_ip,
+    unmapped,
+)
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Obj
 
-Address = ipaddress.IPv4Address | ipaddress.IPv6Address
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
-
 _LEADING_ZEROS: Final = r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])"
 # The length of the prefix that maps IPv4 into IPv6.
 _MAPPED_BITS: Final = 96
+_LINK_LOCAL: Final = (Prefix.parse("169.254.0.0/16"), Prefix.parse_any("fe80::/10"))
+_IPV4_LINK_MULTICAST: Final = Prefix.parse("224.0.0.0/24")
 
 
-def _parse(text: str) -> Address | None:
-    if "%" in text:  # unlike Go, Python accepts a zone
-        return None
-    try:
-        return ipaddress.ip_address(re.sub(_LEADING_ZEROS, "", text))
-    except ValueError:
-        return None
+def _parse(text: str) -> Addr | None:
+    return address_or_none(re.sub(_LEADING_ZEROS, "", text))
 
 
-def _unmapped(ip: Address) -> Address:
-    return (ip.ipv4_mapped or ip) if isinstance(ip, ipaddress.IPv6Address) else ip
-
-
-def parse_address(text: Any) -> Address | None:
+def parse_address(text: Any) -> Addr | None:
     """An address in any form that upstream reads, or None."""
     ip = _parse(str(text or ""))
-    return None if ip is None else _unmapped(ip)
+    return None if ip is None else unmapped(ip)
 
 
-def parse_network(text: Any) -> Network | None:
+def parse_network(text: Any) -> Prefix | None:
     """A CIDR in any form that upstream reads, without its host bits, or None."""
     address, _, length = str(text or "").partition("/")
     ip, digits = _parse(address), length.lstrip("0")
     if ip is None or not (length.isascii() and length.isdigit()) or len(digits) > 3:
         return None
     bits = int(digits or 0)
-    if bits > ip.max_prefixlen:
+    if bits > (32 if ip_version(ip) == 4 else 128):
         return None
-    if _unmapped(ip) is not ip and bits >= _MAPPED_BITS:
-        ip, bits = _unmapped(ip), bits - _MAPPED_BITS
-    return ipaddress.ip_network((ip, bits), strict=False)
+    if unmapped(ip) != ip and bits >= _MAPPED_BITS:
+        ip, bits = unmapped(ip), bits - _MAPPED_BITS
+    return Prefix.of(ip, bits)
 
 
 def unambiguous(text: str) -> str:
@@ -68,10 +69,12 @@ def unambiguous(text: str) -> str:
     if ip is None or (slash and network is None):
         return text
     if network is not None:
-        if network.version != ip.version:
+        if network.version != ip_version(ip):
             return str(network)
-        length = str(network.prefixlen)
-    return text.replace(text.strip(), f"{ip if ip.version == 4 else address}{slash}{length}")
+        length = str(network.length)
+    return text.replace(
+        text.strip(), f"{format_ip(ip) if ip_version(ip) == 4 else address}{slash}{length}"
+    )
 
 
 def disambiguate(holder: Obj, *keys: str) -> None:
@@ -84,7 +87,7 @@ def disambiguate(holder: Obj, *keys: str) -> None:
 
 def validate_ip(text: Any, where: str) -> list[FieldError]:
     """An address in any form."""
-    return [] if parse_address(text) else [fe.invalid(where, text or "", fe.NOT_AN_IP)]
+    return [] if parse_address(text) is not None else [fe.invalid(where, text or "", fe.NOT_AN_IP)]
 
 
 def validate_cidr(text: Any, where: str) -> list[FieldError]:
@@ -97,7 +100,8 @@ def canonical_ip(text: str) -> list[str]:
     ip = parse_address(text)
     if ip is None:
         return [fe.NOT_AN_IP]
-    return [] if str(ip) == text else [f"must be in canonical form ({quote(str(ip))})"]
+    canonical = format_ip(ip)
+    return [] if canonical == text else [f"must be in canonical form ({quote(canonical)})"]
 
 
 def canonical_cidr(text: str) -> list[str]:
@@ -105,7 +109,7 @@ def canonical_cidr(text: str) -> list[str]:
     network = parse_network(text)
     if network is None:
         return [fe.NOT_A_CIDR]
-    if parse_address(text.partition("/")[0]) != network.network_address:
+    if parse_address(text.partition("/")[0]) != network.network:
         return ["must not have bits set beyond the prefix length"]
     return [] if str(network) == text else [f"must be in canonical form ({quote(str(network))})"]
 
@@ -117,9 +121,12 @@ def validate_reachable_ip(text: Any, where: str) -> list[FieldError]:
         return [fe.invalid(where, text or "", fe.NOT_AN_IP)]
     link = "link-local multicast range (224.0.0.0/24, ff02::/10)"
     for is_wrong, why in (
-        (ip.is_unspecified, f"may not be unspecified ({ip})"),
-        (ip.is_loopback, "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
-        (ip.is_link_local, "may not be in the link-local range (169.254.0.0/16, fe80::/10)"),
+        (ip in (0, V6), f"may not be unspecified ({format_ip(ip)})"),
+        (is_loopback(ip), "may not be in the loopback range (127.0.0.0/8, ::1/128)"),
+        (
+            any(ip in each for each in _LINK_LOCAL),
+            "may not be in the link-local range (169.254.0.0/16, fe80::/10)",
+        ),
         (_is_link_multicast(ip), f"may not be in the {link}"),
     ):
         if is_wrong:
@@ -127,7 +134,7 @@ def validate_reachable_ip(text: Any, where: str) -> list[FieldError]:
     return []
 
 
-def _is_link_multicast(ip: Address) -> bool:
-    if ip.version == 4:
-        return ip.packed[:3] == b"\xe0\0\0"
-    return ip.is_multicast and ip.packed[1] & 0x0F == 2
+def _is_link_multicast(ip: Addr) -> bool:
+    if ip_version(ip) == 4:
+        return ip in _IPV4_LINK_MULTICAST
+    return is_multicast(ip) and pack_ip(ip)[1] & 0x0F == 2

@@ -8,10 +8,11 @@ from __future__ import annotations
 import base64
 import binascii
 import datetime
-import ipaddress
 import re
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
+
+from podwire.emulator.net.addr import address_or_none, prefix_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -52,11 +53,10 @@ def _is_uri(text: str) -> bool:
 
 
 def _is_network(text: str) -> bool:
-    return "/" in text and _is_any_network(text)
+    return "/" in text and prefix_or_none(text, strict=False) is not None
 
 
 _is_date: Final = _raises_nothing(datetime.date.fromisoformat)
-_is_any_network: Final = _raises_nothing(lambda text: ipaddress.ip_network(text, strict=False))
 
 FORMATS: Final[dict[str, Callable[[str], bool]]] = {
     "byte": _raises_nothing(lambda text: base64.b64decode(text, validate=True)),
@@ -66,8 +66,8 @@ FORMATS: Final[dict[str, Callable[[str], bool]]] = {
     "duration": lambda text: bool(_DURATION.fullmatch(text)),
     "email": lambda text: bool(_EMAIL.fullmatch(text)),
     "hostname": lambda text: len(text) < 256 and bool(_HOST.fullmatch(text)),
-    "ipv4": _raises_nothing(ipaddress.IPv4Address),
-    "ipv6": _raises_nothing(ipaddress.IPv6Address),
+    "ipv4": lambda text: ":" not in text and address_or_none(text) is not None,
+    "ipv6": lambda text: ":" in text and address_or_none(text) is not None,
     "mac": lambda text: bool(_MAC.fullmatch(text)),
     "uri": _is_uri,
     "uuid": lambda text: bool(_UUID.fullmatch(text)),

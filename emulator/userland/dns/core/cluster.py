@@ -5,9 +5,10 @@
 
 from __future__ import annotations
 
-import ipaddress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
+
+from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -154,12 +155,8 @@ class ClusterNames:
 
 
 def is_address(text: str) -> bool:
-    """Whether the text is an IPv4 or IPv6 address."""
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
+    """Return True for an IPv4 address, or an IPv6 address with an optional zone."""
+    return address_or_none(text.partition("%")[0] if ":" in text else text) is not None
 
 
 def _key(obj: Object) -> tuple[str, str]:

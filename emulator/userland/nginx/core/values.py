@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import ipaddress
 import posixpath
 import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import prefix_or_none
 from podwire.emulator.userland.nginx.core.config import Config, Name, host_and_port
 from podwire.emulator.userland.nginx.core.memory import Zones
 from podwire.emulator.userland.nginx.core.scope import Location, Scope
@@ -170,10 +170,8 @@ class Values:
             case "expires":
                 self._expires(directive)
             case "allow" | "deny" if args[0] != "all":
-                try:
-                    ipaddress.ip_network(args[0], strict=False)
-                except ValueError:
-                    raise directive.error(f'invalid parameter "{args[0]}"') from None
+                if prefix_or_none(args[0], strict=False) is None:
+                    raise directive.error(f'invalid parameter "{args[0]}"')
             case "limit_except":
                 for method in args:
                     if method.upper() not in _METHOD_NAMES:

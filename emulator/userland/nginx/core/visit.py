@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 import sys
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import address_or_none, prefix_or_none
 from podwire.emulator.userland.nginx.core.answer import NO_ANSWER, Answer, Attempt, FilePart
 from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.content import (
@@ -274,11 +274,8 @@ class Visit:
     def _is_from(self, network: str) -> bool:
         if network == "all":
             return True
-        try:
-            client = ipaddress.ip_address(self.request.client[0])
-            return client in ipaddress.ip_network(network, strict=False)
-        except ValueError:
-            return False
+        prefix = prefix_or_none(network, strict=False)
+        return prefix is not None and address_or_none(self.request.client[0]) in prefix
 
     def _try_files(self, args: tuple[str, ...]) -> Outcome | None:
         *names, last = args

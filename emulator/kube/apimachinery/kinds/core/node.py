@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
@@ -11,6 +10,7 @@ from podwire.emulator.kube.apimachinery.kinds.podspec.placement import TAINT_EFF
 from podwire.emulator.kube.apimachinery.names import label_value, qualified_name
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, proxy
+from podwire.emulator.net.addr import prefix_or_none
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
@@ -42,9 +42,7 @@ def _validate(obj: Obj) -> list[FieldError]:
             twice = fe.duplicate(where, fe.Text("core.Taint{...}"))
             out.append(twice._replace(detail=text))
     for i, cidr in enumerate(items(obj, "spec", "podCIDRs")):
-        try:
-            ipaddress.ip_network(cidr)
-        except ValueError:
+        if prefix_or_none(str(cidr)) is None:
             out.append(fe.invalid(f"spec.podCIDRs[{i}]", cidr, fe.NOT_A_CIDR))
     return out
 

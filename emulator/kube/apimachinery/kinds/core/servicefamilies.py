@@ -12,6 +12,7 @@ from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.gotext import string_list
 from podwire.emulator.kube.apimachinery.kinds.addresses import parse_address, validate_ip
 from podwire.emulator.kube.apimachinery.objects import dig, items
+from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
@@ -59,7 +60,7 @@ def complete_families(new: Obj, old: Obj | None) -> list[FieldError]:
 
 def _family(text: str) -> str:
     ip = parse_address(text)
-    return "" if ip is None else f"IPv{ip.version}"
+    return "" if ip is None else f"IPv{ip_version(ip)}"
 
 
 def _invalid(spec: Obj, text: str, index: int | None = None) -> FieldError:

@@ -22,6 +22,7 @@ from podwire.emulator.kube.apimachinery.names import (
 )
 from podwire.emulator.kube.apimachinery.objects import items, name_of, omit_empty, set_default, sub
 from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType, Strategy
+from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
@@ -87,7 +88,7 @@ def _validate_endpoint(endpoint: Obj, kind: str, where: str) -> list[FieldError]
         if kind == "IPv6" and (wrong := fe.checked(f"{at}[{i}]", address, canonical_ip)):
             out += wrong
             continue
-        if (ip := parse_address(address)) is not None and f"IPv{ip.version}" != kind:
+        if (ip := parse_address(address)) is not None and f"IPv{ip_version(ip)}" != kind:
             out.append(fe.invalid(at, address, f"must be an {kind} address"))
         out += validate_reachable_ip(address, f"{at}[{i}]")
     for key, check in (("nodeName", dns1123_subdomain), ("hostname", dns1123_label)):

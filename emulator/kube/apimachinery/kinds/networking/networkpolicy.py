@@ -122,11 +122,7 @@ def _validate_block(block: Obj, where: str) -> list[FieldError]:
         inner = parse_network(text)
         if inner is None:
             out.append(fe.invalid(path, text, fe.NOT_A_CIDR))
-        elif (
-            inner.version != network.version
-            or inner.network_address not in network
-            or inner.prefixlen <= network.prefixlen
-        ):
+        elif inner == network or not network.covers(inner):
             out.append(fe.invalid(path, text, "must be a strict subset of `cidr`"))
     return out
 
