@@ -215,7 +215,7 @@ class PodWorker:
         pause = Program("/pause", self._now(), lambda _: self.renew_sandbox(sandbox_id))
         self.sandbox.pid = node.processes.add_program(pause)
         self.record.sandbox_id = sandbox_id
-        self.record.ip = self.sandbox.ip
+        self.record.ips = self.sandbox.ips
         node.on_sandbox(pod)
         return True
 

@@ -193,6 +193,11 @@ class Prefix(NamedTuple):
         host_bits = (128 if ip > IP_MAX else 32) - length
         return cls(ip >> host_bits << host_bits, length)
 
+    @classmethod
+    def single(cls, ip: int) -> Prefix:
+        """Return the prefix that contains only ``ip``: a /32 or a /128."""
+        return cls(ip, 128 if ip > IP_MAX else 32)
+
     def __str__(self) -> str:
         return f"{format_ip(self.network)}/{self.length}"
 

@@ -37,6 +37,7 @@ def test_addresses_agree_with_ipaddress(theirs: Address) -> None:
     assert format_ip(ours) == (str(theirs) if mapped is None else f"::ffff:{mapped}")
     assert parse_address(format_ip(ours)) == addr.unpack_ip(theirs.packed) == ours
     assert (addr.ip_version(ours), addr.pack_ip(ours)) == (theirs.version, theirs.packed)
+    assert Prefix.single(ours) == Prefix.parse_any(theirs.exploded)
     assert addr.unmapped(ours) == (ours if mapped is None else int(mapped))
     assert addr.is_loopback(addr.unmapped(ours)) == (mapped or theirs).is_loopback
     assert addr.is_multicast(addr.unmapped(ours)) == (mapped or theirs).is_multicast

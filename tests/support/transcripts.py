@@ -239,7 +239,7 @@ class _World:
             ),
             sandbox=Sandbox(
                 "0" * 64, "image", self._spaces["image"], self._networks["image"], "web-0",
-                "10.2.59.4",
+                ("10.2.59.4",),
             ),
             log=cast("Any", log),
             kernel=self._kernel,

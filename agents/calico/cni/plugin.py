@@ -70,23 +70,27 @@ _ANNOTATION: Final = "cni.projectcalico.org/"
 class CalicoResult:
     """The result of ADD."""
 
-    address: Addr
+    addresses: tuple[Addr, ...]
     interface: str
     mac: str
     container_id: str
 
     @property
     def ip(self) -> str:
-        """The pod's address as text."""
-        return format_ip(self.address)
+        """The pod's primary address as text."""
+        return format_ip(self.addresses[0])
+
+    @property
+    def _networks(self) -> list[Prefix]:
+        return [Prefix.single(ip) for ip in self.addresses]
 
     @property
     def annotations(self) -> dict[str, str]:
         """The annotations that Calico writes on the Pod object."""
         return {
             f"{_ANNOTATION}containerID": self.container_id,
-            f"{_ANNOTATION}podIP": f"{self.ip}/32",
-            f"{_ANNOTATION}podIPs": f"{self.ip}/32",
+            f"{_ANNOTATION}podIP": str(self._networks[0]),
+            f"{_ANNOTATION}podIPs": ",".join(map(str, self._networks)),
         }
 
     def to_json(self, cni_version: str, netns: str) -> dict[str, Any]:
@@ -100,7 +104,10 @@ class CalicoResult:
                 },
                 {"name": IFNAME, "mac": self.mac, "sandbox": f"/var/run/netns/{netns}"},
             ],
-            "ips": [{"version": "4", "interface": 1, "address": f"{self.ip}/32"}],
+            "ips": [
+                {"version": str(each.version), "interface": 1, "address": str(each)}
+                for each in self._networks
+            ],
             "dns": {},
         }
 
@@ -222,7 +229,7 @@ class CalicoCni:
                 node, pod, container_id, interface, [address], mac, request.floating_ips
             )
         )
-        return CalicoResult(address, interface, mac, container_id)
+        return CalicoResult((address,), interface, mac, container_id)
 
     async def _check_ready(self) -> None:
         key = resource_key("ClusterInformation", "default")
@@ -431,7 +438,7 @@ class CalicoCni:
             raise CniError(f"{self._path(container_id)}: {error}; remove the file") from None
         stored = document.get("result")
         result = (
-            CalicoResult(read_ip(stored["ip"]), stored["interface"], stored["mac"], container_id)
+            CalicoResult((read_ip(stored["ip"]),), stored["interface"], stored["mac"], container_id)
             if stored
             else None
         )

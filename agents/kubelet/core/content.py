@@ -121,7 +121,7 @@ class PodContent:
         self._objects[pod.uid], self._tokens[pod.uid] = found, tokens
         self._shown[pod.uid] = _texts(pod)
         # Detect errors now, before the pod gets an address.
-        for name, volume in self._build(pod, "").items():
+        for name, volume in self._build(pod, ()).items():
             if volume.host_path:
                 self._find_host_path(name, volume)
 
@@ -177,7 +177,7 @@ class PodContent:
 
     def _is_complete(self, pod: PodSpec) -> bool:
         try:
-            self._build(pod, "")
+            self._build(pod, ())
         except VolumeError:
             return False
         return True
@@ -217,7 +217,7 @@ class PodContent:
             services=self._services.list(),
             lookup=lambda kind, name: objects.get((kind, name)),
             hostname=sandbox.hostname,
-            pod_ip=sandbox.ip,
+            pod_ips=sandbox.ips,
         )
         argv = command_line(spec, image.entrypoint, image.cmd, env)
         sub_paths = [mount_path_in(mount, env) for mount in spec.mounts]
@@ -281,7 +281,7 @@ class PodContent:
         if pod.uid not in self._volumes:
             self._volumes[pod.uid] = {
                 name: self._kept(volume.directory) if volume.directory else self._made(volume)
-                for name, volume in self._build(pod, sandbox.ip).items()
+                for name, volume in self._build(pod, sandbox.ips).items()
             }
             group = (pod.obj["spec"].get("securityContext") or {}).get("fsGroup")
             for files in self._volumes[pod.uid].values():
@@ -316,14 +316,14 @@ class PodContent:
             self._persistent[directory] = files
         return files
 
-    def _build(self, pod: PodSpec, pod_ip: str) -> dict[str, VolumeFiles]:
+    def _build(self, pod: PodSpec, pod_ips: tuple[str, ...]) -> dict[str, VolumeFiles]:
         objects, tokens = self._objects.get(pod.uid, {}), self._tokens.get(pod.uid, {})
         return build_volumes(
             pod,
             self._config,
             lambda kind, name: objects.get((kind, name)),
             lambda audience: tokens.get(audience, ""),
-            pod_ip,
+            pod_ips,
         )
 
     async def _get(self, kind: str, namespace: str, name: str) -> Object | None:

@@ -122,7 +122,7 @@ def _one_service(name: str, spec: Object) -> dict[str, str]:
     return env
 
 
-def field_value(path: str, pod: PodSpec, config: KubeletConfig, pod_ip: str) -> str:
+def field_value(path: str, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[str, ...]) -> str:
     """The text of a downward API field; ContainerConfigError for an unknown one."""
     meta = pod.obj["metadata"]
     simple = {
@@ -133,8 +133,8 @@ def field_value(path: str, pod: PodSpec, config: KubeletConfig, pod_ip: str) -> 
         "spec.serviceAccountName": pod.service_account,
         "status.hostIP": config.node_ip,
         "status.hostIPs": config.node_ip,
-        "status.podIP": pod_ip,
-        "status.podIPs": pod_ip,
+        "status.podIP": pod_ips[0] if pod_ips else "",
+        "status.podIPs": ",".join(pod_ips),
     }
     if path in simple:
         return simple[path]
@@ -156,7 +156,7 @@ def container_environment(
     services: Iterable[Object],
     lookup: Lookup,
     hostname: str,
-    pod_ip: str,
+    pod_ips: tuple[str, ...],
 ) -> dict[str, str]:
     """Return the whole environment, in the order the variables are set.
 
@@ -177,7 +177,7 @@ def container_environment(
     for source in container.env_from:
         env |= _env_from(source, pod, lookup)
     for entry in container.env:
-        value = _env_value(entry, pod, container, config, env, lookup, pod_ip)
+        value = _env_value(entry, pod, container, config, env, lookup, pod_ips)
         if value is not None:
             env[entry["name"]] = value
     env.setdefault("HOME", "/root")
@@ -207,13 +207,13 @@ def _env_value(
     config: KubeletConfig,
     env: Mapping[str, str],
     lookup: Lookup,
-    pod_ip: str,
+    pod_ips: tuple[str, ...],
 ) -> str | None:
     source = entry.get("valueFrom")
     if not source:
         return expand(str(entry.get("value") or ""), env)
     if "fieldRef" in source:
-        return field_value(source["fieldRef"]["fieldPath"], pod, config, pod_ip)
+        return field_value(source["fieldRef"]["fieldPath"], pod, config, pod_ips)
     if "resourceFieldRef" in source:
         return resource_value(source["resourceFieldRef"], container, config)
     for field, kind in (("configMapKeyRef", "configmap"), ("secretKeyRef", "secret")):

@@ -146,7 +146,7 @@ class PodRecord:
     uid: str
     start_time: float
     sandbox_id: str = ""
-    ip: str = ""
+    ips: tuple[str, ...] = ()
     containers: dict[str, ContainerRecord] = field(default_factory=dict)
     terminating: bool = False
     sandbox_gone: bool = False
@@ -161,7 +161,7 @@ class PodRecord:
 
     def leave_sandbox(self) -> None:
         """The sandbox is deleted, and the pod will have another one."""
-        self.sandbox_id = self.ip = ""
+        self.sandbox_id, self.ips = "", ()
         self.sandbox_gone = False
 
     def sync_failed(self, now: float, share: float, *, transient: bool = False) -> None:

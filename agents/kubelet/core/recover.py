@@ -25,10 +25,10 @@ def recover_record(pod: PodSpec, now: float) -> PodRecord:
     """The record to start from; ``now`` is Unix seconds."""
     status: Mapping[str, Any] = pod.obj.get("status") or {}
     record = PodRecord(pod.uid, parse_time(status.get("startTime")) or now)
-    record.ip = str(status.get("podIP") or "")
     over = status.get("phase") in ("Succeeded", "Failed")
-    if not over:
-        record.ip = ""
+    if over and status.get("podIP"):
+        listed = (each["ip"] for each in status.get("podIPs") or ())
+        record.ips = tuple(dict.fromkeys((status["podIP"], *listed)))
     why = str(status.get("reason") or ""), str(status.get("message") or "")
     if status.get("phase") == "Failed" and not status.get("containerStatuses"):
         record.rejected = why

@@ -63,9 +63,15 @@ class Sandbox:
     ns: NetNs
     network: StackNetwork
     hostname: str
-    ip: str
+    # The pod's addresses, at most one per family; the primary address is first.
+    ips: tuple[str, ...]
     # The process that keeps the namespace, in the node's table.
     pid: int = 0
+
+    @property
+    def ip(self) -> str:
+        """The pod's primary address."""
+        return self.ips[0]
 
     def addresses(self) -> tuple[str, ...]:
         """All addresses of the namespace, loopback first."""
@@ -84,7 +90,7 @@ async def create_sandbox(
     hostname = pod.hostname or pod.name
     if pod.host_network:
         host_name = config.host_name or config.node_name
-        return Sandbox(sandbox_id, "", kernel.root, root_network, host_name, config.node_ip)
+        return Sandbox(sandbox_id, "", kernel.root, root_network, host_name, (config.node_ip,))
     netns = f"cni-{sandbox_id}"
     ns = kernel.netns_add(netns)
     try:
@@ -93,11 +99,12 @@ async def create_sandbox(
     except BaseException:
         kernel.netns_del(netns)
         raise
-    hosts = {hostname: [attachment.ip]}
+    ips = (attachment.ip,)
+    hosts = {hostname: list(ips)}
     for alias in pod.host_aliases:
         for name in alias.get("hostnames") or ():
             hosts.setdefault(name, []).append(alias["ip"])
-    return Sandbox(sandbox_id, netns, ns, StackNetwork(ns, hosts=hosts), hostname, attachment.ip)
+    return Sandbox(sandbox_id, netns, ns, StackNetwork(ns, hosts=hosts), hostname, ips)
 
 
 async def delete_sandbox(sandbox: Sandbox, kernel: Kernel, plugin: PodNetwork) -> None:
@@ -127,7 +134,7 @@ def hosts_file(pod: PodSpec, sandbox: Sandbox, config: KubeletConfig) -> bytes:
     if pod.subdomain:
         domain = f"{pod.subdomain}.{pod.namespace}.svc.{config.cluster_domain}"
         names = f"{sandbox.hostname}.{domain}\t{sandbox.hostname}"
-    lines.append(f"{sandbox.ip}\t{names}")
+    lines += [f"{ip}\t{names}" for ip in sandbox.ips]
     return _with_aliases(lines, pod)
 
 

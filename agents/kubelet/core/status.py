@@ -73,9 +73,9 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
         }
     phase = pod_phase(pod, record)
     over = phase in ("Succeeded", "Failed")
-    ip = config.node_ip if pod.host_network and record.sandbox_id else record.ip
+    ips = (config.node_ip,) if pod.host_network and record.sandbox_id else record.ips
     if over and record.terminating:
-        ip = ""
+        ips = ()
     creating = pod.creating_reason
     status: Object = {
         "phase": phase,
@@ -102,10 +102,10 @@ def build_status(pod: PodSpec, record: PodRecord, config: KubeletConfig, now: fl
         ]
     if record.ended_early:
         status["reason"], status["message"] = record.ended_early
-    if ip:
-        status["podIP"] = ip
+    if ips:
+        status["podIP"] = ips[0]
         if config.behavior.has_full_pod_status:
-            status["podIPs"] = [{"ip": ip}]
+            status["podIPs"] = [{"ip": ip} for ip in ips]
     return status
 
 

@@ -110,14 +110,18 @@ def token_audiences(pod: PodSpec) -> dict[str, str]:
 
 
 def build_volumes(
-    pod: PodSpec, config: KubeletConfig, lookup: Lookup, token: TokenSource, pod_ip: str
+    pod: PodSpec,
+    config: KubeletConfig,
+    lookup: Lookup,
+    token: TokenSource,
+    pod_ips: tuple[str, ...],
 ) -> dict[str, VolumeFiles]:
     """Return every volume by name; VolumeError for one whose source is missing.
 
     Volumes of other kinds (nfs, …) are empty directories.
     """
     return {
-        volume["name"]: _volume(volume, pod, config, lookup, token, pod_ip)
+        volume["name"]: _volume(volume, pod, config, lookup, token, pod_ips)
         for volume in pod.volumes
     }
 
@@ -128,7 +132,7 @@ def _volume(
     config: KubeletConfig,
     lookup: Lookup,
     token: TokenSource,
-    pod_ip: str,
+    pod_ips: tuple[str, ...],
 ) -> VolumeFiles:
     name = volume["name"]
     try:
@@ -136,13 +140,13 @@ def _volume(
             files: dict[str, bytes] = {}
             modes: tuple[tuple[str, int], ...] = ()
             for source in volume["projected"].get("sources") or ():
-                files |= _source(source, pod, config, lookup, token, pod_ip)
+                files |= _source(source, pod, config, lookup, token, pod_ips)
                 modes += _own_modes(source)
             mode = _mode(volume["projected"])
             return VolumeFiles(files, read_only=True, mode=mode, modes=modes, in_memory=True)
         if any(kind in volume for kind in API_KINDS):
             section = next(volume[kind] for kind in API_KINDS if kind in volume)
-            files = _source(volume, pod, config, lookup, token, pod_ip)
+            files = _source(volume, pod, config, lookup, token, pod_ips)
             return VolumeFiles(
                 files,
                 read_only=True,
@@ -207,14 +211,14 @@ def _source(
     config: KubeletConfig,
     lookup: Lookup,
     token: TokenSource,
-    pod_ip: str,
+    pod_ips: tuple[str, ...],
 ) -> dict[str, bytes]:
     if "serviceAccountToken" in source:
         section = source["serviceAccountToken"]
         return {section.get("path", "token"): token(section.get("audience", "")).encode()}
     if "downwardAPI" in source:
         return {
-            item["path"]: _downward(item, pod, config, pod_ip).encode()
+            item["path"]: _downward(item, pod, config, pod_ips).encode()
             for item in source["downwardAPI"].get("items") or ()
         }
     for field, kind in (("configMap", "configmap"), ("secret", "secret")):
@@ -224,9 +228,9 @@ def _source(
     return {}
 
 
-def _downward(item: Object, pod: PodSpec, config: KubeletConfig, pod_ip: str) -> str:
+def _downward(item: Object, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[str, ...]) -> str:
     if "fieldRef" in item:
-        return field_value(item["fieldRef"]["fieldPath"], pod, config, pod_ip)
+        return field_value(item["fieldRef"]["fieldPath"], pod, config, pod_ips)
     reference = item["resourceFieldRef"]
     wanted = reference.get("containerName")
     for container in pod.all_containers:

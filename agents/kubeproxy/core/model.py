@@ -128,7 +128,9 @@ def read_service(service: Object, behavior: ProxyBehavior = MODERN.kube_proxy) -
     labels = metadata.get("labels") or {}
     if _PROXY_NAME_LABEL in labels or _HEADLESS_LABEL in labels:
         return []
-    if spec.get("type") == "ExternalName" or not _ipv4([spec.get("clusterIP")]):
+    # Upstream runs one proxier per family, and each takes the cluster IP of its family.
+    cluster_ips = _ipv4((spec.get("clusterIP"), *(spec.get("clusterIPs") or ())))
+    if spec.get("type") == "ExternalName" or not cluster_ips:
         return []
     is_balanced = spec.get("type") == "LoadBalancer"
     ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
@@ -148,7 +150,7 @@ def read_service(service: Object, behavior: ProxyBehavior = MODERN.kube_proxy) -
         ServicePort(
             key=Key(metadata.get("namespace", ""), metadata["name"], port.get("name") or ""),
             protocol=(port.get("protocol") or "TCP").lower(),
-            cluster_ip=spec["clusterIP"],
+            cluster_ip=cluster_ips[0],
             port=int(port["port"]),
             node_port=int(port.get("nodePort") or 0),
             external_ips=_ipv4(spec.get("externalIPs") or ()),

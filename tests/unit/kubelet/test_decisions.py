@@ -17,6 +17,7 @@ from podwire.agents.kubelet.core.environment import (
     command_line,
     container_environment,
     expand,
+    field_value,
     service_environment,
 )
 from podwire.agents.kubelet.core.node import annotations_patch, differs, new_node, node_status
@@ -54,7 +55,7 @@ def make_pod(*containers: dict[str, Any], **spec: Any) -> PodSpec:
 
 
 def make_record(pod: PodSpec, **states: State) -> PodRecord:
-    record = PodRecord(pod.uid, NOW, sandbox_id="s1", ip="10.2.59.2")
+    record = PodRecord(pod.uid, NOW, sandbox_id="s1", ips=("10.2.59.2",))
     for name, state in states.items():
         container = record.container(name)
         container.run("c" * 64, "img", NOW)
@@ -333,7 +334,7 @@ def test_a_restarted_node_counts_one_restart_more() -> None:
     }
     pod = PodSpec.parse(obj)
     record = recover_record(pod, NOW + 60)
-    assert (record.start_time, record.ip) == (NOW, "")
+    assert (record.start_time, record.ips) == (NOW, ())
     state = record.container("web")
     assert state.ended is not None
     assert (state.ended.exit_code, state.ended.reason) == (255, "Unknown")
@@ -361,7 +362,7 @@ def test_a_pod_that_was_over_stays_over() -> None:
     record = recover_record(pod, NOW)
     assert compute_actions(pod, record, NOW).finished
     assert pod_phase(pod, record) == "Succeeded"
-    assert record.ip == "10.2.59.9"
+    assert record.ips == ("10.2.59.9",)
 
 
 def service(name: str, ip: str, *ports: dict[str, Any], namespace: str = "default") -> Any:
@@ -420,7 +421,7 @@ def environment(pod: PodSpec, **objects: Any) -> dict[str, str]:
         services=[],
         lookup=lambda kind, name: objects.get(f"{kind}_{name}"),
         hostname="web-0",
-        pod_ip="10.2.59.2",
+        pod_ips=("10.2.59.2",),
     )
 
 
@@ -499,7 +500,7 @@ def test_volumes_become_files() -> None:
     )
     objects = {"c": {"data": {"f": "text"}}, "ca": {"data": {"ca.crt": "PEM"}}}
     volumes = build_volumes(
-        pod, CONFIG, lambda _, name: objects.get(name), lambda audience: "tok", "10.2.59.2"
+        pod, CONFIG, lambda _, name: objects.get(name), lambda audience: "tok", ("10.2.59.2",)
     )
     assert volumes["conf"].files == {"f": b"text"}
     assert volumes["kube-api-access"].files == {
@@ -513,7 +514,7 @@ def test_volumes_become_files() -> None:
 def test_a_missing_volume_source_is_failed_mount() -> None:
     pod = make_pod(volumes=[{"name": "conf", "configMap": {"name": "c"}}])
     with pytest.raises(VolumeError) as error:
-        build_volumes(pod, CONFIG, lambda kind, name: None, lambda audience: "", "")
+        build_volumes(pod, CONFIG, lambda kind, name: None, lambda audience: "", ())
     assert str(error.value) == (
         'MountVolume.SetUp failed for volume "conf" : configmap "c" not found'
     )
@@ -625,7 +626,7 @@ def test_a_resource_reference_counts_in_its_divisor() -> None:
         services=(),
         lookup=lambda kind, name: None,
         hostname="h",
-        pod_ip="10.2.59.2",
+        pod_ips=("10.2.59.2",),
     )
     assert [found[name] for name in references] == ["2", "1500", "67108864", "64", "8192", "0"]
     item = {"path": "cpu", "resourceFieldRef": {"containerName": "c", "resource": "limits.cpu"}}
@@ -634,6 +635,18 @@ def test_a_resource_reference_counts_in_its_divisor() -> None:
         volumes=[{"name": "v", "downwardAPI": {"items": [item]}}],
     )
     volumes = build_volumes(
-        with_volume, CONFIG, lambda kind, name: None, lambda audience: "", "10.2.59.2"
+        with_volume, CONFIG, lambda kind, name: None, lambda audience: "", ("10.2.59.2",)
     )
     assert volumes["v"].files == {"cpu": b"2"}
+
+
+def test_every_address_of_a_pod_is_reported_with_the_primary_one_first() -> None:
+    pod = make_pod({"name": "web", "image": "nginx"})
+    record = make_record(pod, web=State.RUNNING)
+    record.ips = ips = ("10.2.59.2", "fd00::2")
+    status = build_status(pod, record, CONFIG, NOW)
+    assert (status["podIP"], status["podIPs"]) == (ips[0], [{"ip": ip} for ip in ips])
+    assert field_value("status.podIP", pod, CONFIG, ips) == "10.2.59.2"
+    assert field_value("status.podIPs", pod, CONFIG, ips) == "10.2.59.2,fd00::2"
+    pod.obj["status"] = {**status, "phase": "Succeeded"}
+    assert recover_record(pod, NOW).ips == ips

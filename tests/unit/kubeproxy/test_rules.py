@@ -229,6 +229,12 @@ def test_headless_external_name_and_foreign_services_are_left_alone() -> None:
     assert [port for entry in entries for port in read_service(entry)] == []
 
 
+def test_the_ipv4_cluster_ip_is_used_even_if_it_is_not_the_primary_one() -> None:
+    dual = service("a/b", "fd00::a")
+    dual["spec"]["clusterIPs"] = ["fd00::a", "172.30.0.4"]
+    assert [port.cluster_ip for port in read_service(dual)] == ["172.30.0.4"]
+
+
 def test_large_clusters_leave_endpoint_comments_out() -> None:
     many = [f"10.1.{i // 250}.{i % 250 + 1}" for i in range(1001)]
     text = rules([service("a/b", "172.30.0.1")], [endpoint_slice("a/b", *many)]).restore_text()

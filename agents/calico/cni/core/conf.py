@@ -235,7 +235,7 @@ def workload_endpoint(
     """The WorkloadEndpoint of a pod's eth0."""
     meta = pod.obj.get("metadata") or {}
     account = pod.service_account or "default"
-    networks = [f"{format_ip(ip)}/{128 if ip_version(ip) == 6 else 32}" for ip in addresses]
+    networks = [str(Prefix.single(ip)) for ip in addresses]
     spec: dict[str, Any] = {
         "orchestrator": "k8s",
         "node": node,
