@@ -31,6 +31,12 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
 
 
+def _entry(name: str, ip: int, host: str, vxlan_port: int, carrier_port: int) -> UnderlayEntry:
+    """Return the entry for a ``NodeAddress``, whose node may be newer than this one's topology."""
+    mac = format_mac(mac_of(ip))
+    return UnderlayEntry(name, format_ip(ip), mac, host, vxlan_port, carrier_port)
+
+
 class Handlers:
     """The control methods of one node."""
 
@@ -76,21 +82,17 @@ class Handlers:
 
     async def _know_nodes(self, call: Call) -> None:
         """Learn the names and addresses of the cluster's nodes, on a machine that is not one."""
-        entries = [
-            UnderlayEntry(name, format_ip(ip), format_mac(mac_of(ip)), *addresses)
-            for name, ip, *addresses in call.param("nodes", list)
-        ]
-        self._uplink.network.hosts.update({entry.name: [entry.ip] for entry in entries})
+        entries = [_entry(*node) for node in call.param("nodes", list)]
         self._uplink.peers_changed(entries, [])
-        prepare_laptop(self._config)
-        self._uplink.host_ports.set_network_ports([("tcp", PROXY_PORT)])
+        if self._config.is_laptop:
+            self._uplink.network.hosts.update({entry.name: [entry.ip] for entry in entries})
+            prepare_laptop(self._config)
+            self._uplink.host_ports.set_network_ports([("tcp", PROXY_PORT)])
 
     async def _forget_node(self, call: Call) -> None:
         """Forget a removed node; networks that use etcd learn of the removal there."""
-        name, ip, *addresses = call.param("node", list)
         if self._config.pod_network.discovers_nodes:
-            mac = format_mac(mac_of(ip))
-            self._uplink.peers_changed([], [UnderlayEntry(name, format_ip(ip), mac, *addresses)])
+            self._uplink.peers_changed([], [_entry(*call.param("node", list))])
 
     async def _give_back(self, call: Call) -> None:
         """Prepare for the removal of this node."""
@@ -187,6 +189,7 @@ class Handlers:
         status: NodeStatus = {
             "name": config.name,
             "ip": format_ip(config.ip),
+            "machine": config.machine.to_json(),
             "underlay": config.host,
             "vxlan_port": transport.vxlan_port,
             "carrier_port": transport.carrier_port,

@@ -19,7 +19,6 @@ from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.topology import NIC
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
@@ -131,7 +130,7 @@ class Services:
             config=dataclasses.replace(config, kubeconfig=config.kubeconfig_of("network")),
             env=self._env,
             kernel=self._kernel,
-            nic=NIC,
+            nic=config.machine.nic.name,
             sockets=self._platform.daemon_sockets(uplink.network),
             etcd=etcd,
             vxlan_source_ports=uplink.transport.source_ports,

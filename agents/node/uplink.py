@@ -18,7 +18,6 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
-from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
@@ -37,7 +36,7 @@ class Uplink:
         self._config = config
         self._platform = platform
         self._early_ports = EarlyPorts(config.root, config.host, env.log, env.guard)
-        eth0 = kernel.root.device(NIC)
+        eth0 = kernel.root.device(config.machine.nic.name)
         assert isinstance(eth0, Underlay)
         self._eth0 = eth0
         self._gateway = GatewayStack(config, env, eth0, lambda name: self.links.node_address(name))

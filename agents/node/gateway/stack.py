@@ -25,7 +25,6 @@ from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -51,20 +50,21 @@ class GatewayStack:
         root.sysctl["net.ipv4.ip_forward"] = 1
         # ARP requests must not associate the address of another machine with this NIC.
         root.sysctl["net.ipv4.conf.all.arp_announce"] = 2
-        root.link_add("eth0", "underlay", mac=mac_of(config.gateway))
+        nic = config.topology.of_kind("gateway")[0].nic
+        root.link_add(nic.name, "underlay", mac=nic.mac)
         servers = {relay.ip for relay in config.relays} - {config.ip}
         # Addresses of other machines, which have more ports than those of the servers there.
         self.shared_addresses = frozenset(relay.ip for relay in config.shared_relays)
         self.own_addresses = (config.gateway, *sorted(servers - self.shared_addresses))
         for ip in (*self.own_addresses, *sorted(self.shared_addresses)):
-            root.addr_add("eth0", ip, config.network.length if ip in config.network else 32)
-        root.link_set("eth0", up=True)
+            root.addr_add(nic.name, ip, config.network.length if ip in config.network else 32)
+        root.link_set(nic.name, up=True)
         if config.site != config.network:
             root.link_add("wan", "dummy")
             root.link_set("wan", up=True)
             root.route_replace(Route(config.site, dev="wan", scope="link"))
         root.route_replace(Route(Prefix(0, 0), type=RouteType.BLACKHOLE))
-        device = root.device("eth0")
+        device = root.device(nic.name)
         assert isinstance(device, Underlay)
         self.device = device
         eth0.machine_ip = config.ip
@@ -75,7 +75,9 @@ class GatewayStack:
         for ip in self.own_addresses:
             self.segment.add_local(ip)
         for relay in config.shared_relays:
-            self.segment.add_server(relay.ip, relay.port, mac_of(relay.ip))
+            self.segment.add_server(
+                relay.ip, relay.port, config.topology.by_address[relay.ip].nic.mac
+            )
         loop = asyncio.get_running_loop()
         self._driver = KernelDriver(
             self._kernel, loop=loop, drain=self.segment.deliver_from_gateway

@@ -17,7 +17,11 @@ from podwire.emulator.cluster.supervisor.membership import (
     remove_node,
     zygote_fields,
 )
-from podwire.emulator.cluster.supervisor.process_faults import forget_node, give_back
+from podwire.emulator.cluster.supervisor.process_faults import (
+    forget_node,
+    give_back,
+    introduce_node,
+)
 from podwire.emulator.cluster.supervisor.role_state import RoleState
 
 if TYPE_CHECKING:
@@ -68,6 +72,10 @@ class Joining:
         state = supervisor.roles[name] = RoleState(name)
         self._log.info("%s joins", name)
         supervisor.spawn(state)
+        if plan.spec.network.discovers_nodes:
+            machines = filter(None, (*plan.nodes, supervisor.laptop))
+            others = (each.spec.name for each in machines if not each.spec.has_kubelet)
+            await introduce_node(map(plan.socket, others), plan.nodes[-1])
         await supervisor.until_started(state, SERVERS)
         return name
 

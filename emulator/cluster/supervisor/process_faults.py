@@ -72,6 +72,13 @@ async def reset_connections(control_sockets: Iterable[Path], ip: int, died_at: f
     )
 
 
+async def introduce_node(control_sockets: Iterable[Path], node: NodePlan) -> None:
+    """Report an added node to machines without a kubelet, which do not run the pod network."""
+    await asyncio.gather(
+        *(_call(path, lambda peer: peer.know_nodes([node.address])) for path in control_sockets)
+    )
+
+
 async def forget_node(control_sockets: Iterable[Path], node: NodePlan) -> None:
     """Tell nodes that one was removed, whose real address another one may get."""
     await asyncio.gather(

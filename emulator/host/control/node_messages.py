@@ -10,6 +10,8 @@ class NodeStatus(TypedDict):
 
     name: str
     ip: str
+    # Its entry in the topology.
+    machine: dict[str, object]
     underlay: str
     vxlan_port: int
     carrier_port: int
