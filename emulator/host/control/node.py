@@ -50,7 +50,7 @@ class NodeClient(TypedClient):
             NodeMethod.EXEC,
             feed=feed,
             argv=list(argv),
-            style=style,
+            style=style or None,
             prompts=prompts,
             edits=edits,
             key=key,

@@ -246,7 +246,9 @@ class ControlClient:
         queue: asyncio.Queue[dict[str, Any] | None] = asyncio.Queue()
         if self._reader_task is not None and self._reader_task.done():
             queue.put_nowait(self._last)
-        self._send({"id": self._next, "method": method, "params": dict(params)})
+        # None selects the server's default, also in releases that have no such parameter.
+        given = {name: value for name, value in params.items() if value is not None}
+        self._send({"id": self._next, "method": method, "params": given})
         self._waiting[self._next] = queue
         return self._next, queue
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
+import signal
 from typing import TYPE_CHECKING
 
 import pytest
 
 from podwire.emulator.cli.main import main
-from podwire.emulator.cluster.client.ending import stop
+from podwire.emulator.cluster.client.ending import begin_to_stop, stop
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.host.sockets.control import Call, ControlServer
 
@@ -39,6 +41,23 @@ async def test_down_waits_for_who_only_begins_to_start(starting: ClusterDirector
     async with asyncio.timeout(60):
         await stopping
     assert not starting.path.exists()
+    await server.close()
+
+
+async def test_stop_kills_a_supervisor_that_can_only_delete_its_state(
+    starting: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first release serves ``down``, but not ``stop``."""
+
+    async def status(call: Call) -> object:
+        return {"supervisor": {"pid": 4242}}
+
+    signalled: list[tuple[int, int]] = []
+    monkeypatch.setattr(os, "kill", lambda *arguments: signalled.append(arguments))
+    server = ControlServer({"status": status}, logging.getLogger("test"))
+    await server.listen(str(starting.supervisor_socket))
+    assert await begin_to_stop(starting, keep=True)
+    assert signalled == [(4242, signal.SIGKILL)]
     await server.close()
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import inspect
 import json
+import logging
 import os
 import re
 import textwrap
@@ -20,11 +21,13 @@ from podwire.emulator.base.control_methods import (
     SupervisorMethod,
 )
 from podwire.emulator.host.control.client import ServerClient
+from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.host.sockets.control import Call, ControlServer
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import AsyncGenerator, Iterator
     from enum import StrEnum
 
 ROOT = Path(__file__).parents[3]
@@ -108,3 +111,15 @@ def test_released_methods_remain() -> None:
     served = {"supervisor": SupervisorMethod, "node": NodeMethod, "controlplane": ServerMethod}
     for server, names in released.items():
         assert {*names} <= {*served[server]}
+
+
+async def test_exec_sends_no_empty_style_which_the_first_release_rejects() -> None:
+    async def run(call: Call) -> AsyncGenerator[object, None]:
+        yield call.param("style", str, "default")
+
+    transport, server = InProcess(), ControlServer({"exec": run}, logging.getLogger("test"))
+    await server.listen("node", transport)
+    async with NodeClient("node", transport) as node:
+        assert [item async for item in node.exec(["true"])] == ["default"]
+        assert [item async for item in node.exec(["true"], style="2017")] == ["2017"]
+    await server.close()
