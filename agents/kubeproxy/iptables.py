@@ -17,14 +17,14 @@ from podwire.agents.kubeproxy.core.ruleset import missing_jumps
 from podwire.agents.kubeproxy.core.writer import Writer
 from podwire.agents.kubeproxy.proxier import Proxier
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.net.stack.netfilter.lazy import Branches, LateChain
+from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterator, Sequence
 
     from podwire.agents.kubeproxy.core.model import PortId
     from podwire.agents.kubeproxy.core.ruleset import Jump, NodeConfig, NodePort
-    from podwire.agents.kubeproxy.core.writer import EndpointChain, LatePort
+    from podwire.agents.kubeproxy.core.writer import EndpointChain, LazyPort
     from podwire.agents.kubeproxy.proxier import NodeNamespace
     from podwire.emulator.net.stack.netfilter.rules import Rule, RuleSpec
 
@@ -55,19 +55,19 @@ def first_rules(node: NodeConfig) -> Sequence[str]:
     return [*texts, *("\n".join(chain.write()) for chain in endpoints.values())]
 
 
-def _late_chain(one: EndpointChain) -> LateChain:
+def _source(one: EndpointChain) -> ChainSource:
     """All endpoints of a protocol have the same two rules, but for addresses and names."""
-    return LateChain(one.protocol, one.write)
+    return ChainSource(one.protocol, one.write)
 
 
-def _branches(port: LatePort) -> Branches:
-    def write() -> tuple[dict[str, LateChain], list[str], list[RuleSpec]]:
+def _endpoint_chains(port: LazyPort) -> EndpointChains:
+    def write() -> tuple[dict[str, ChainSource], list[str], list[RuleSpec]]:
         chains, first, rules = port.write()
-        return {name: _late_chain(one) for name, one in chains.items()}, first, rules
+        return {name: _source(one) for name, one in chains.items()}, first, rules
 
-    like = _late_chain(port.chain_of(port.endpoints[0]))
+    like = _source(port.chain_of(port.endpoints[0]))
     jumps = (MARK_MASQ,) * port.node.masquerades
-    return Branches(jumps, len(port.endpoints), ENDPOINT_PREFIX, like, write)
+    return EndpointChains(jumps, len(port.endpoints), ENDPOINT_PREFIX, like, write)
 
 
 class IptablesProxier(Proxier):
@@ -109,7 +109,7 @@ class IptablesProxier(Proxier):
         changed = self._take_changed()
         # After an exception, the next attempt writes everything anew.
         for port in changed:
-            while not writer.put(port, self._wanted.get(port), unread=self._is_unread(port)):
+            while not writer.put(port, self._wanted.get(port), is_pending=self._is_pending(port)):
                 yield from self._apply(writer)
             if writer.is_full():
                 yield from self._apply(writer)
@@ -124,7 +124,7 @@ class IptablesProxier(Proxier):
         if writer is None or len(changed) > MAX_WAITING:
             return False
         for port in changed:
-            if not writer.can_wait(port, self._wanted.get(port), unread=self._is_unread(port)):
+            if not writer.can_wait(port, self._wanted.get(port), is_pending=self._is_pending(port)):
                 return False
 
         def write() -> None:
@@ -138,21 +138,19 @@ class IptablesProxier(Proxier):
             self._netfilter.postpone(write)
         return True
 
-    def _is_unread(self, port: PortId) -> bool:
+    def _is_pending(self, port: PortId) -> bool:
         """Whether the endpoints of a port have no rules yet."""
         nat, chain = self._netfilter.made_tables["nat"], service_chain("SVC", *port)
-        return chain in nat.bringing or chain not in nat.present
+        return chain in nat.pending or chain not in nat.present
 
     def _apply(self, writer: Writer) -> Iterator[None]:
         ports, endpoints, inserts, texts = writer.take(self._missing_jumps(writer))
-        for chain, late in ports.items():
-            if late is None:
-                self._netfilter.tables["nat"].make(chain)
+        for chain, lazy in ports.items():
+            if lazy is None:
+                self._netfilter.tables["nat"].materialize(chain)
             else:
-                self._netfilter.make_branches("nat", chain, _branches(late))
-        self._netfilter.make_chains(
-            "nat", {name: _late_chain(one) for name, one in endpoints.items()}
-        )
+                self._netfilter.make_service_chain("nat", chain, _endpoint_chains(lazy))
+        self._netfilter.make_chains("nat", {name: _source(one) for name, one in endpoints.items()})
         if inserts:
             self._netfilter.insert("nat", inserts)
             yield

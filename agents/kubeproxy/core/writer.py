@@ -9,7 +9,7 @@ So that one endpoint more or less does not change all of them, its rule takes th
 the first one fills the place of a rule that goes.
 
 What depends on endpoints is not written before a packet or a reader comes to the chain of their
-service (``LatePort``).  From then on, the tables are changed as follows.
+service (``LazyPort``).  From then on, the tables are changed as follows.
 
 Of N services with E endpoints each, a change of one service writes its rules, some 3 E, and a
 change of one endpoint of many writes one rule and one chain, whatever N and E are.  The rules are
@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 MANY_ENDPOINTS: Final = 100
 # Endpoints and ports that may change between two pauses: some 5 ms.
 CHANGES_PER_TEXT: Final = 100
-# A late port has up to so many endpoints: its first packet waits until all chains are made, some
+# A lazy port has up to so many endpoints: its first packet waits until all chains are made, some
 # 50 ms for 1,000.  Those of larger ones are made step by step, while packets pass.
-MAX_LATE: Final = 5000
+MAX_LAZY: Final = 5000
 # Rules in the chain of an endpoint.
 ENDPOINT_RULES: Final = 2
 
@@ -82,7 +82,7 @@ class EndpointChain(NamedTuple):
         return endpoint_rules(*self)
 
 
-class LatePort(NamedTuple):
+class LazyPort(NamedTuple):
     """A port's chain that balances, and the chains of its endpoints, to be written when needed."""
 
     service: ServicePort
@@ -110,13 +110,13 @@ class LatePort(NamedTuple):
 
 
 class Texts(NamedTuple):
-    """What to apply: late ports, by the name of their chain, the chains of endpoints, by name, then
+    """What to apply: lazy ports, by the name of their chain, the chains of endpoints, by name, then
     rules that lead to them, then texts.
 
-    The chain of a port that is late no more has None: texts change what it brings.
+    The chain of a port that is no longer lazy has None: texts change its endpoint chains.
     """
 
-    ports: dict[str, LatePort | None]
+    ports: dict[str, LazyPort | None]
     endpoints: dict[str, EndpointChain]
     inserts: list[Insert]
     texts: list[str]
@@ -165,9 +165,9 @@ class Writer:
         # the chains that they jump to, and changes all old rules at once.
         self._endpoint_chains: dict[str, EndpointChain] = {}
         self._inserts: list[Insert] = []
-        self._late_ports: dict[str, LatePort | None] = {}
+        self._lazy_ports: dict[str, LazyPort | None] = {}
         # Ports whose endpoints nobody has asked for.
-        self._late: dict[PortId, None] = {}
+        self._lazy: dict[PortId, None] = {}
         self._is_new = True
         self._changes = 0
 
@@ -218,41 +218,41 @@ class Writer:
         self._is_new = False
         endpoints, self._endpoint_chains = self._endpoint_chains, {}
         inserts, self._inserts = self._inserts, []
-        late, self._late_ports = self._late_ports, {}
-        return Texts(late, endpoints, inserts, [text for text in texts if text])
+        lazy, self._lazy_ports = self._lazy_ports, {}
+        return Texts(lazy, endpoints, inserts, [text for text in texts if text])
 
-    def put(self, port: PortId, wanted: Wanted | None, *, unread: bool = False) -> bool:
+    def put(self, port: PortId, wanted: Wanted | None, *, is_pending: bool = False) -> bool:
         """Write a service port, or delete it; False if it needs another text after this one.
 
-        ``unread``: nobody has read the port's chain that balances, or there is none.
+        ``is_pending``: the port's Service chain is not materialized, or does not exist.
         """
         old = self._ports.get(port)
-        was_late = unread and port in self._late
-        self._late.pop(port, None)
+        was_lazy = is_pending and port in self._lazy
+        self._lazy.pop(port, None)
         if wanted is None:
             self._count(port, 0)
             if old is not None:
-                (self._put_late if was_late else self._rewrite)(port, old, None)
+                (self._put_lazy if was_lazy else self._rewrite)(port, old, None)
             return True
         service, backends = wanted
         large = self._count(port, len(backends))
         if not self._is_simple(service):
-            if was_late:
-                self._end_late(port)
+            if was_lazy:
+                self._end_lazy(port)
             everything = choose_endpoints(service, backends, self._node)
             self._rewrite(port, old, _Written(service, everything, large))
             return True
         chosen = choose_any(backends, self._node.node_name, self._node.zone)
-        is_free = unread and not self._is_new and (old is None or not old.chosen.any)
-        if len(chosen) > MAX_LATE:
-            if was_late:
-                self._end_late(port)
-        elif was_late or (is_free and chosen):
+        is_free = is_pending and not self._is_new and (old is None or not old.chosen.any)
+        if len(chosen) > MAX_LAZY:
+            if was_lazy:
+                self._end_lazy(port)
+        elif was_lazy or (is_free and chosen):
             order = old.chosen.cluster if old is not None else ()
             if old is not None and len(chosen) > MANY_ENDPOINTS <= len(order):
                 large = old.large
             some = Choice(arrange(order, chosen), (), bool(chosen))
-            self._put_late(port, old, _Written(service, some, large))
+            self._put_lazy(port, old, _Written(service, some, large))
             return True
         if len(chosen) <= MANY_ENDPOINTS:
             some = Choice(sorted(chosen), (), bool(chosen))
@@ -279,12 +279,12 @@ class Writer:
             old = self._adapt(port, old, service)
         return self._few(port, old, chosen)
 
-    def can_wait(self, port: PortId, wanted: Wanted | None, *, unread: bool) -> bool:
+    def can_wait(self, port: PortId, wanted: Wanted | None, *, is_pending: bool) -> bool:
         """Whether a change is quickly written and concerns new TCP connections alone."""
         old = self._ports.get(port)
-        if port[1] != "tcp" or not unread or (wanted and len(wanted.backends) > MAX_LATE):
+        if port[1] != "tcp" or not is_pending or (wanted and len(wanted.backends) > MAX_LAZY):
             return False
-        if old is not None and old.chosen.any and port not in self._late:
+        if old is not None and old.chosen.any and port not in self._lazy:
             return False
         services = [each.service for each in (old, wanted) if each is not None]
         return all(self._is_simple(each) and not each.node_port for each in services)
@@ -310,7 +310,7 @@ class Writer:
         service, chosen, large = written
         return port_rules(service, chosen, self._node, large=large, known=known)
 
-    def _put_late(self, port: PortId, old: _Written | None, new: _Written | None) -> None:
+    def _put_lazy(self, port: PortId, old: _Written | None, new: _Written | None) -> None:
         """Write what depends on the service alone."""
         chain = names.service_chain("SVC", *port)
         had, has = ((each.chosen.cluster if each is not None else ()) for each in (old, new))
@@ -319,11 +319,11 @@ class Writer:
                 self._rules_of(each and each._replace(chosen=Choice((), (), each.chosen.any)), ())
                 for each in (old, new)
             )
-            self._compare(port, before, after, late=chain)
+            self._compare(port, before, after, lazy=chain)
         if new is not None and has:
-            self._late[port] = None
+            self._lazy[port] = None
             if new != old:
-                self._late_ports[chain] = LatePort(new.service, has, new.large, self._node)
+                self._lazy_ports[chain] = LazyPort(new.service, has, new.large, self._node)
         elif had:
             self._tables["nat"].gone[chain] = None
         self._size += (1 + ENDPOINT_RULES) * (len(has) - len(had))
@@ -331,9 +331,9 @@ class Writer:
         self._keep(port, new)
         self._changes += 1
 
-    def _end_late(self, port: PortId) -> None:
-        """Have the chains made that a late port brings, for texts that change them."""
-        self._late_ports[names.service_chain("SVC", *port)] = None
+    def _end_lazy(self, port: PortId) -> None:
+        """Materialize a lazy port's endpoint chains, so that texts can change them."""
+        self._lazy_ports[names.service_chain("SVC", *port)] = None
 
     def _keep(self, port: PortId, new: _Written | None) -> None:
         if new is None:
@@ -375,9 +375,9 @@ class Writer:
         after: PortRules,
         *,
         balancing: str = "",
-        late: str = "",
+        lazy: str = "",
     ) -> None:
-        """Write what differs, but for the chain ``late``, which others write."""
+        """Write what differs, but for the chain ``lazy``, which others write."""
         for name, was, now in (
             ("nat", before.nat, after.nat),
             ("filter", before.filter, after.filter),
@@ -386,7 +386,7 @@ class Writer:
             text = self._tables[name]
             for chain in had | has:
                 rules = has.get(chain, [])
-                if chain == late:
+                if chain == lazy:
                     continue
                 if chain == balancing:
                     for number, (rule, former) in enumerate(zip(rules, had[chain], strict=True), 1):

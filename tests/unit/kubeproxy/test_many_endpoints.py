@@ -172,7 +172,7 @@ def test_endpoints_that_nobody_asked_for_have_the_same_rules_when_somebody_does(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writer, "LARGE_CLUSTER_ENDPOINTS", 3 * MANY_ENDPOINTS)
-    monkeypatch.setattr(writer, "MAX_LATE", 3 * MANY_ENDPOINTS - 10)
+    monkeypatch.setattr(writer, "MAX_LAZY", 3 * MANY_ENDPOINTS - 10)
     rng = random.Random(seed)
     read, unread = Namespace(), Namespace()
     proxiers = [IptablesProxier(each, NODE) for each in (read, unread)]
@@ -194,7 +194,7 @@ def test_endpoints_that_nobody_asked_for_have_the_same_rules_when_somebody_does(
         for proxier in proxiers:
             proxier.sync(kept, wanted)
         seen = read.netfilter.snapshot()
-        unread_chains += len(unread.netfilter.tables["nat"].bringing)
+        unread_chains += len(unread.netfilter.tables["nat"].pending)
     assert unread_chains
     table = unread.netfilter.tables["nat"]
     assert table.size == read.netfilter.tables["nat"].size

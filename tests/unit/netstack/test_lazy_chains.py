@@ -9,7 +9,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.hooks import Hook
 from podwire.emulator.net.stack.netfilter import Netfilter, run_iptables
-from podwire.emulator.net.stack.netfilter.lazy import Branches, LateChain
+from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
 from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire import ipv4
@@ -41,19 +41,19 @@ class Chains:
         return rules(number)
 
     def make(self, *numbers: int) -> None:
-        made = {f"E{n}": LateChain("tcp", lambda n=n: self.write(n)) for n in numbers}
+        made = {f"E{n}": ChainSource("tcp", lambda n=n: self.write(n)) for n in numbers}
         self.netfilter.make_chains("nat", made)
 
     def lead_to(self, *numbers: int) -> None:
         """Make a chain that brings these, and jumps to them."""
 
-        def write() -> tuple[dict[str, LateChain], list[str], list[RuleSpec]]:
-            made = {f"E{n}": LateChain("tcp", lambda n=n: self.write(n)) for n in numbers}
+        def write() -> tuple[dict[str, ChainSource], list[str], list[RuleSpec]]:
+            made = {f"E{n}": ChainSource("tcp", lambda n=n: self.write(n)) for n in numbers}
             return made, ["-s 10.9.9.9/32 -j MASQ"], [RuleSpec(jump=name) for name in made]
 
-        like = LateChain("tcp", lambda: rules(0))
-        branches = Branches(["MASQ"], len(numbers), "E", like, write)
-        self.netfilter.make_branches("nat", "TOP", branches)
+        like = ChainSource("tcp", lambda: rules(0))
+        branches = EndpointChains(["MASQ"], len(numbers), "E", like, write)
+        self.netfilter.make_service_chain("nat", "TOP", branches)
 
 
 def restored(*numbers: int) -> Netfilter:

@@ -70,9 +70,9 @@ class _Links(NamedTuple):
     @classmethod
     def of_chain(cls, chain: Chain, added: Iterable[Rule] = ()) -> _Links:
         """Those of a chain that also gets other rules."""
-        if chain.unread is None or added:
+        shape = chain.shape
+        if shape is None or added:
             return cls.of([*chain.rules, *added])
-        shape = chain.unread.shape
         return cls(shape.jumps, shape.limits, shape.below)
 
 

@@ -7,7 +7,6 @@ puts it in place.
 
 from __future__ import annotations
 
-from collections import Counter
 from itertools import count
 from typing import TYPE_CHECKING, Final
 
@@ -90,8 +89,7 @@ class _Staged:
 class TableEdit:
     """Pending changes of one table.
 
-    ``owner`` is for the program that made the chains that bring others (``unread.py``): its new
-    chains are none of those, which go with the chain that brings them.
+    ``owner`` is for kube-proxy, whose edits never name a pending chain and so materialize none.
     """
 
     def __init__(self, table: Table, sets: IpSets, *, owner: bool = False) -> None:
@@ -121,8 +119,8 @@ class TableEdit:
         return staged.rules if staged is not None else self.table.present[name].rules
 
     def _names(self) -> list[str]:
-        """All chains, also those that others bring."""
-        self.table.make_all()
+        """Return all chains, including pending ones."""
+        self.table.materialize_all()
         return self._present_names()
 
     def _present_names(self) -> list[str]:
@@ -162,12 +160,13 @@ class TableEdit:
     def _empty(self, name: str) -> None:
         if not self._has(name):
             return
-        unread = None if name in self._staged else self.table.present[name].unread
-        brings = self.table.bringing.get(name)
-        if unread is None or (brings is not None and not self._owner):
+        if not self._owner:
+            self.table.materialize(name)  # its endpoint chains outlive its rules
+        known = None if name in self._staged else self.table.contribution(name)
+        if known is None:
             self._count(self._rules(name), -1)
             return
-        size, jumps = brings or (unread.shape.size, Counter(unread.shape.jumps))
+        size, jumps = known
         self._size -= size
         for chain, number in jumps.items():
             self._references[chain] = self._references.get(chain, 0) - number
@@ -402,7 +401,7 @@ class TableEdit:
         bounds = self.validate(operation)
         table, chains = self.table, self.table.present
         for name, staged in self._staged.items():
-            table.bringing.pop(name, None)
+            table.pending.pop(name, None)
             if staged is None:
                 chains.pop(name, None)
                 continue

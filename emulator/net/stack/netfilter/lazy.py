@@ -1,15 +1,13 @@
-"""Chains whose rules are read when they are first needed.
+"""Creates lazy chains, whose rules are parsed when a packet or a listing first needs them.
 
-kube-proxy has a chain for each endpoint of a cluster, and of most of them no packet comes by on a
-node, nor does anybody list them.  Such a chain costs a few microseconds and some 300 bytes, a tenth
-of what it does once its rules are read.
+kube-proxy writes a chain for each endpoint of the cluster, and on any one node most are never used.
+A ``LazyChain`` costs a few microseconds and about 300 bytes, a tenth of a parsed chain.
 
-Chains of one kind differ in addresses, names and comments alone.  The first one is read at once,
-with all checks, and shows what the others mean to their table.
+Chains of one kind differ only in addresses, names and comments.  The first is parsed immediately
+with all checks, and its ``Shape`` stands for the others.
 
-Nor does anybody ask for them before the chain of the Service that leads to them.  So this one can
-bring them (``Branches``): as long as nobody reads it, or looks for all chains of the table, there
-is only their number, and a change of a thousand endpoints costs a few microseconds.
+A lazy Service chain also defers the creation of its endpoint chains.  Until it is read, or all
+chains are listed, only their number is stored, so changing a thousand endpoints takes microseconds.
 """
 
 from __future__ import annotations
@@ -27,7 +25,7 @@ from podwire.emulator.net.stack.netfilter.edit import (
     check_size,
 )
 from podwire.emulator.net.stack.netfilter.iptables.restore import read_rule, restore
-from podwire.emulator.net.stack.netfilter.rules import Chain, Rule, Shape, Unread
+from podwire.emulator.net.stack.netfilter.rules import Chain, LazyChain, Rule, Shape
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -35,18 +33,18 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netfilter.rules import RuleSpec, Table
 
-# Kinds that are kept; then it starts anew.  kube-proxy has one for each protocol.
+# Cached shapes; a full cache is cleared.  kube-proxy has one for each protocol.
 MAX_KINDS: Final = 16
 
 
-class LateChain(NamedTuple):
-    """A chain to make; ``write`` gives the text of its rules, without ``-A CHAIN``."""
+class ChainSource(NamedTuple):
+    """The source of a lazy chain; ``write`` returns the text of its rules, without ``-A CHAIN``."""
 
     kind: str
     write: Callable[[], Sequence[str]]
 
 
-class Branches(NamedTuple):
+class EndpointChains(NamedTuple):
     """The rules of a chain that leads to many others of one kind, by a rule each.
 
     There are rules before those, which jump to ``jumps``.  ``write`` gives the ``number`` other
@@ -57,12 +55,12 @@ class Branches(NamedTuple):
     jumps: Sequence[str]
     number: int
     prefix: str
-    like: LateChain
-    write: Callable[[], tuple[Mapping[str, LateChain], Sequence[str], Sequence[RuleSpec]]]
+    like: ChainSource
+    write: Callable[[], tuple[Mapping[str, ChainSource], Sequence[str], Sequence[RuleSpec]]]
 
 
-def make_chains(netfilter: Netfilter, table_name: str, wanted: Mapping[str, LateChain]) -> None:
-    """Make user chains, or replace those that exist; raises RestoreError."""
+def make_chains(netfilter: Netfilter, table_name: str, wanted: Mapping[str, ChainSource]) -> None:
+    """Create or replace lazy user chains; raises RestoreError."""
     shapes = netfilter.shapes
     for name, (kind, write) in wanted.items():
         table = netfilter.tables.get(table_name)
@@ -79,14 +77,14 @@ def make_chains(netfilter: Netfilter, table_name: str, wanted: Mapping[str, Late
             table.size += shape.size
             for jump in shape.jumps:
                 table.references[jump] = table.references.get(jump, 0) + 1
-        chain.unread = Unread(shape, functools.partial(_read, netfilter, name, write))
+        chain.lazy = _lazy(netfilter, name, shape, write)
 
 
 def _fits(table: Table, name: str, shape: Shape) -> bool:
-    """Whether a chain can be made without a look at its rules."""
+    """Report whether a chain can be created without parsing its rules."""
     chains = table.present
     old = chains.get(name)
-    if old is not None and (old.unread is None or old.unread.shape is not shape):
+    if old is not None and old.shape is not shape:
         return False
     return all(jump in chains for jump in shape.jumps) and table.size < MAX_RULES - shape.size
 
@@ -104,10 +102,12 @@ def _bounds(table: Table, shape: Shape, bases: frozenset[str] = frozenset()) -> 
     return Bounds(0 if 0 in below else 1 + max(below, default=0), bases)
 
 
-def make_branches(netfilter: Netfilter, table_name: str, name: str, wanted: Branches) -> None:
-    """Make a user chain that brings others, or replace such a one; raises UsageError.
+def make_service_chain(
+    netfilter: Netfilter, table_name: str, name: str, wanted: EndpointChains
+) -> None:
+    """Create or replace a lazy Service chain; raises UsageError.
 
-    A chain of this name whose rules were read is for those who change rules.
+    A materialized chain of this name must be changed by an ordinary edit instead.
     """
     table = netfilter.tables[table_name]
     each = netfilter.shapes.get(wanted.like.kind) or _try(netfilter, table, wanted.like)
@@ -124,50 +124,63 @@ def make_branches(netfilter: Netfilter, table_name: str, name: str, wanted: Bran
         check_size(table, size, "RULE_APPEND")
         chain = table.present[name] = Chain(name)
     else:
-        former = table.bringing[name]
-        check_size(table, size - former[0], "RULE_APPEND")
-        table.count(*former, sign=-1)
+        former = table.pending[name]
+        check_size(table, size - former.shape.size, "RULE_APPEND")
+        table.count(former.shape.size, former.references, sign=-1)
     table.count(size, references)
-    table.bringing[name] = size, references
-    table.brought[wanted.prefix] = None
+    table.pending_prefixes[wanted.prefix] = None
     below = _bounds(table, each).height
     chain.height = below and 1 + below
-    chain.unread = Unread(
+    chain.lazy = table.pending[name] = LazyChain(
         Shape(size, tuple(references), each.limits, below),
-        functools.partial(_branch, netfilter, table, chain, each, wanted),
+        references,
+        functools.partial(_materialize, netfilter, table, chain, each, wanted),
     )
 
 
-def _try(netfilter: Netfilter, table: Table, late: LateChain) -> Shape:
-    """Check a chain as if it were made."""
+def _try(netfilter: Netfilter, table: Table, source: ChainSource) -> Shape:
+    """Validate a chain without creating it."""
     name = "TRIAL"
-    specs = [spec for text in late.write() for spec in read_rule(netfilter, name, text)]
+    specs = [spec for text in source.write() for spec in read_rule(netfilter, name, text)]
     edit = TableEdit(table, netfilter.sets)
     edit.declare(name, "-", None)
     edit.append(name, tuple(specs), (0, 0))
     edit.validate("RULE_APPEND")
-    return _remember(netfilter, late.kind, [*map(Rule, specs)])
+    return _remember(netfilter, source.kind, [*map(Rule, specs)])
 
 
-def _branch(
+def _materialize(
     netfilter: Netfilter,
     table: Table,
     chain: Chain,
     each: Shape,
-    wanted: Branches,
+    wanted: EndpointChains,
 ) -> list[Rule]:
-    """Make the chains that a chain brings; return its rules."""
-    brought, texts, specs = wanted.write()
+    """Create the endpoint chains of a Service chain and return its rules."""
+    sources, texts, specs = wanted.write()
     first = [spec for text in texts for spec in read_rule(netfilter, chain.name, text)]
-    del table.bringing[chain.name]
+    del table.pending[chain.name]
     height, bases = _bounds(table, each, chain.bases)
-    for name, late in brought.items():
+    for name, source in sources.items():
         made = table.present[name] = Chain(name)
         made.height, made.bases = height, bases
-        made.unread = Unread(each, functools.partial(_read, netfilter, name, late.write))
+        made.lazy = _lazy(netfilter, name, each, source.write)
     # Those that jump elsewhere are counted already.
     table.count(0, Counter(spec.jump for spec in specs))
     return [*map(Rule, first), *map(Rule, specs)]
+
+
+def _lazy(
+    netfilter: Netfilter, name: str, shape: Shape, write: Callable[[], Sequence[str]]
+) -> LazyChain:
+    return LazyChain(
+        shape, _references(shape.jumps), functools.partial(_read, netfilter, name, write)
+    )
+
+
+@functools.lru_cache(MAX_KINDS)  # shared by all chains of a kind
+def _references(jumps: tuple[str, ...]) -> Mapping[str, int]:
+    return Counter(jumps)
 
 
 def _read(netfilter: Netfilter, name: str, write: Callable[[], Sequence[str]]) -> list[Rule]:

@@ -33,7 +33,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.table import NF_CONNTRACK_MA
 from podwire.emulator.net.stack.netfilter.edit import TableEdit
 from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
 from podwire.emulator.net.stack.netfilter.iptables.restore import restore, restore_in_steps
-from podwire.emulator.net.stack.netfilter.lazy import make_branches, make_chains
+from podwire.emulator.net.stack.netfilter.lazy import make_chains, make_service_chain
 from podwire.emulator.net.stack.netfilter.matches.recent import RecentLists
 from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset, Stage
 from podwire.emulator.net.stack.netfilter.rules import TABLES, Chain, RuleSpec, Shape, Table
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from podwire.emulator.net.stack.netfilter.lazy import Branches, LateChain
+    from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
 _ENTERS: Final = (Hook.PREROUTING, Hook.OUTPUT)
@@ -108,7 +108,7 @@ class Netfilter(PacketFilter):
         # What restore() has parsed before, by the text after ``-A CHAIN ``.
         self.rule_cache: dict[str, tuple[RuleSpec, ...]] = {}
         self.rule_forms = FORMS
-        # What chains of a kind mean to their table, see ``unread.py``.
+        # What chains of a kind mean to their table, see ``lazy.py``.
         self.shapes: dict[str, Shape] = {}
         # Tables of nftables, from the first on.
         self.nftables: Ruleset | None = None
@@ -325,7 +325,7 @@ class Netfilter(PacketFilter):
     def restore_in_steps(self, text: str) -> Iterator[None]:
         """Do ``restore`` with ``counters``, and with pauses in which others may change tables.
 
-        Chains that others bring go with those, and the text names none of them.
+        The text must not name pending endpoint chains; they are removed with their Service chain.
         """
         return restore_in_steps(self, text)
 
@@ -336,13 +336,13 @@ class Netfilter(PacketFilter):
             edit.insert(chain, number, (spec,), (0, 0))
         edit.commit("RULE_INSERT", self.rules_changed)
 
-    def make_chains(self, table: str, wanted: Mapping[str, LateChain]) -> None:
-        """Make or replace chains whose rules are read when they are first needed."""
+    def make_chains(self, table: str, wanted: Mapping[str, ChainSource]) -> None:
+        """Create or replace lazy chains."""
         make_chains(self, table, wanted)
 
-    def make_branches(self, table: str, chain: str, wanted: Branches) -> None:
-        """Make or replace a chain that brings others when it is first needed."""
-        make_branches(self, table, chain, wanted)
+    def make_service_chain(self, table: str, chain: str, wanted: EndpointChains) -> None:
+        """Create or replace a lazy chain whose endpoint chains are created on first use."""
+        make_service_chain(self, table, chain, wanted)
 
     def snapshot(self) -> tuple[TableInfo, ...]:
         """Return all tables as frozen records, in the order iptables-save prints them."""

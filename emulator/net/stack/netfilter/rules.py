@@ -124,8 +124,8 @@ class Shape(NamedTuple):
     """What the rules of a chain mean to their table, whatever addresses they name.
 
     ``jumps`` has the target of each rule that jumps, ``limits`` the built-in chains that may lead
-    here, for each match and target that has such a limit.  Those of a chain that brings others are
-    of all together, and packets get ``below`` chains deeper at least.
+    here, for each match and target that has such a limit.  A lazy Service chain's shape
+    includes its endpoint chains, which take packets at least ``below`` chains deeper.
     """
 
     size: int
@@ -134,17 +134,21 @@ class Shape(NamedTuple):
     below: int = 0
 
 
-class Unread(NamedTuple):
-    """Rules that are read when they are first needed."""
+class LazyChain(NamedTuple):
+    """Stands in for a chain's rules until they are first needed; see ``lazy.py``.
+
+    ``references`` counts the jumps to each chain, including those of pending endpoint chains.
+    """
 
     shape: Shape
-    read: Callable[[], list[Rule]]
+    references: Mapping[str, int]
+    materialize: Callable[[], list[Rule]]
 
 
 class Chain:
     """A list of rules; ``policy`` is "" for a user chain.
 
-    As long as there is ``unread``, these are its rules, and ``rules`` reads them.
+    While ``lazy`` is set, it stands in for the rules; reading ``rules`` materializes it.
 
     ``compiled`` is made when the first packet comes after a change; from ``outdated``, if there is
     that.  Of the bounds in ``checks``, ``height`` is 0 as long as it is unknown.
@@ -156,10 +160,10 @@ class Chain:
         "compiled",
         "counter",
         "height",
+        "lazy",
         "name",
         "outdated",
         "policy",
-        "unread",
     )
 
     def __init__(self, name: str, policy: str = "") -> None:
@@ -167,7 +171,7 @@ class Chain:
         self.policy = policy
         self.counter = Counter()
         self._rules: list[Rule] = []
-        self.unread: Unread | None = None
+        self.lazy: LazyChain | None = None
         self.compiled: CompiledChain | None = None
         self.outdated: tuple[CompiledChain, list[Change]] | None = None
         self.height = 0
@@ -176,18 +180,23 @@ class Chain:
     @property
     def rules(self) -> list[Rule]:
         """The rules in order; a change makes a new list."""
-        if self.unread is not None:
-            self.rules = self.unread.read()
+        if self.lazy is not None:
+            self.rules = self.lazy.materialize()
         return self._rules
 
     @rules.setter
     def rules(self, rules: list[Rule]) -> None:
-        self._rules, self.unread = rules, None
+        self._rules, self.lazy = rules, None
+
+    @property
+    def shape(self) -> Shape | None:
+        """A summary of the rules, if reading them would materialize the chain."""
+        return None if self.lazy is None else self.lazy.shape
 
     @property
     def size(self) -> int:
-        """The number of rules, with those of the chains that it brings."""
-        return len(self._rules) if self.unread is None else self.unread.shape.size
+        """The number of rules, including those of pending endpoint chains."""
+        return len(self._rules) if self.lazy is None else self.lazy.shape.size
 
     def outdate(self, changes: list[Change] | None) -> None:
         """Note that the rules have changed; None if they were written anew."""
@@ -205,8 +214,8 @@ class Chain:
 class Table:
     """One table; its user chains are kept sorted by name when shown, by creation here.
 
-    ``present`` are the chains that are made.  Those ``bringing`` others make them when their own
-    rules are read, see ``unread.py``; each has there how it counts in ``size`` and ``references``.
+    ``present`` are the chains that exist.  The endpoint chains of the lazy Service chains in
+    ``pending`` do not exist yet, but ``size`` and ``references`` count them.
     """
 
     def __init__(self, name: str) -> None:
@@ -214,9 +223,9 @@ class Table:
         self.builtins = TABLES[name]
         self.present: dict[str, Chain] = {n: Chain(n, "ACCEPT") for n in self.builtins}
         self.chains = Chains(self)
-        self.bringing: dict[str, tuple[int, Mapping[str, int]]] = {}
-        # How the names of chains begin that others bring.
-        self.brought: dict[str, None] = {}
+        self.pending: dict[str, LazyChain] = {}
+        # The name prefixes of pending endpoint chains.
+        self.pending_prefixes: dict[str, None] = {}
         # The number of rules, and of those that jump to each user chain.
         self.size = 0
         self.references: dict[str, int] = {}
@@ -230,15 +239,20 @@ class Table:
             else:
                 self.references.pop(name, None)
 
-    def make_all(self) -> None:
-        """Make the chains that others bring."""
-        for name in [*self.bringing]:
-            self.make(name)
+    def materialize_all(self) -> None:
+        """Create all pending endpoint chains."""
+        for name in [*self.pending]:
+            self.materialize(name)
 
-    def make(self, name: str) -> None:
-        """Make the chains that this one brings, if it does: by reading its rules."""
-        if name in self.bringing:
+    def materialize(self, name: str) -> None:
+        """Create the pending endpoint chains of a chain, if it has any."""
+        if name in self.pending:
             assert self.present[name].rules is not None
+
+    def contribution(self, name: str) -> tuple[int, Mapping[str, int]] | None:
+        """Return a lazy chain's share of ``size`` and ``references``; None for other chains."""
+        lazy = self.present[name].lazy
+        return None if lazy is None else (lazy.shape.size, lazy.references)
 
     def ordered(self) -> Iterator[Chain]:
         """Built-in chains in hook order, then user chains by name, as every listing has them."""
@@ -250,21 +264,25 @@ class Table:
 
 
 class Chains(Mapping[str, Chain]):
-    """All chains of a table by name, also those that are made when somebody asks for them."""
+    """All chains of a table by name, including pending ones, which a lookup creates."""
 
     def __init__(self, table: Table) -> None:
         self._table = table
 
     def __getitem__(self, name: str) -> Chain:
         table = self._table
-        if table.bringing and name not in table.present and name.startswith((*table.brought,)):
-            table.make_all()
+        if (
+            table.pending
+            and name not in table.present
+            and name.startswith((*table.pending_prefixes,))
+        ):
+            table.materialize_all()
         return table.present[name]
 
     def __iter__(self) -> Iterator[str]:
-        self._table.make_all()
+        self._table.materialize_all()
         return iter(self._table.present)
 
     def __len__(self) -> int:
-        self._table.make_all()
+        self._table.materialize_all()
         return len(self._table.present)

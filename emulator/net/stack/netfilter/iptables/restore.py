@@ -82,7 +82,7 @@ def restore(
 def restore_in_steps(netfilter: Netfilter, text: str) -> Iterator[None]:
     """Do ``restore`` with ``noflush`` and ``counters``, pausing after every LINES_PER_STEP lines.
 
-    Others may change the same tables meanwhile.  It is for the program that made late chains.
+    Others may change the same tables meanwhile.  It is for the program that created lazy chains.
     """
     return _steps(_Reader(netfilter, noflush=True, counters=True, owner=True), text)
 
@@ -221,8 +221,8 @@ class _Reader:
                 raise RefusalError("Bad policy name.")
         else:
             check_chain_name(name)
-        # Others may read it, and it would have brought its chains.
-        self.may_pause = self.may_pause and name not in edit.table.bringing
+        # During a pause, another reader could materialize its endpoint chains.
+        self.may_pause = self.may_pause and name not in edit.table.pending
         edit.declare(name, policy, counters)
 
     def _command(self, edit: TableEdit, line: str) -> None:
