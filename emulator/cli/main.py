@@ -15,6 +15,7 @@ import sys
 from typing import Final, NoReturn, Protocol, TextIO, cast
 
 from podwire.agents import networks
+from podwire.emulator.base.cpython.tuning import check_variable
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.interrupts import interrupts_deferred
 
@@ -206,6 +207,8 @@ def _run(arguments: list[str]) -> int:
     if args.verb is None or verb is None:
         parser.print_help(sys.stderr)
         return 2
+    if chosen != "doctor":  # which reports it among its findings
+        check_variable()
     return verb.run(args)
 
 
@@ -233,9 +236,9 @@ def _load(name: str, arguments: list[str] | None) -> Verb | None:
         module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:
             return cast("Verb", importlib.import_module(module))
-        from podwire.emulator.base.cpython.interned_strings import intern_early_names
+        from podwire.emulator.base.cpython.interned_strings import intern_cached_strings
 
-        intern_early_names((*arguments, networks.DEFAULT))
+        intern_cached_strings((*arguments, networks.DEFAULT))
 
         verb = importlib.import_module(module)
         gc.freeze()  # or the first collection would look at all of it

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from podwire.emulator.base.cpython.tuning import TESTED_VERSIONS
 from tests.support.pythons import python_of
 
 ROOT = Path(__file__).parents[2]
@@ -15,7 +16,6 @@ ROOT = Path(__file__).parents[2]
 PROGRAM = """
 import gc, os, resource, weakref
 from podwire.emulator.base.cpython.immortal import make_all_immortal
-from podwire.emulator.base.cpython.memory import fill_pools
 
 class Thing:
     pass
@@ -40,7 +40,6 @@ def copied_pages():
 before = copied_pages()
 assert make_all_immortal() > 20_000
 assert make_all_immortal() < 500
-fill_pools()
 print(before, copied_pages())
 
 # What comes later is freed as ever, also if an immortal object has held it.
@@ -55,7 +54,9 @@ assert new() is None
 """
 
 
-@pytest.mark.parametrize("version", ["3.12", "3.13", "3.14", "3.15"])
+@pytest.mark.parametrize(
+    "version", ["{}.{}".format(*each) for each in TESTED_VERSIONS if each >= (3, 12)]
+)
 def test_a_forked_process_reads_them_without_copying_their_pages(version: str) -> None:
     done = subprocess.run(
         [python_of(version), "-c", PROGRAM], cwd=ROOT, capture_output=True, text=True, timeout=60

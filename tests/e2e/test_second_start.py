@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import platform
 import shutil
 import subprocess
 import sys
@@ -13,7 +12,7 @@ import pytest
 
 import podwire
 from podwire.emulator.base.cpython.code_layout import FEW_NODES
-from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
+from podwire.emulator.base.cpython.immortal import has_immortals
 from podwire.emulator.base.files.cache_files import MAX_BYTECODE, keep_bytecode
 from tests.support.harness import Podwire, wait_for
 
@@ -80,13 +79,22 @@ def test_nodes_of_later_clusters_take_less_memory_and_import_nothing(home: Path)
     assert file.stat().st_mtime_ns == written.st_mtime_ns
 
 
-@pytest.mark.skipif(not HAS_IMMORTALS, reason="needs Python 3.12")
+@pytest.mark.skipif(not has_immortals(), reason="needs Python 3.12")
 def test_a_node_with_a_pod_takes_less_than_8_mb(home: Path, tmp_path: Path) -> None:
     podwire = Podwire(home, f"t{os.getpid()}")
     podwire.env["XDG_CACHE_HOME"] = str(tmp_path)
     podwire.env["PYTHONPATH"] = f"{tmp_path}:{podwire.env.get('PYTHONPATH', '')}"  # a new process
     node_with_a_pod(podwire)
     assert node_with_a_pod(podwire, FEW_NODES + 1) * 1024 < 8_000_000
+
+
+def test_a_cluster_runs_a_pod_with_the_tuning_off(home: Path, tmp_path: Path) -> None:
+    """The tests above run the same cluster with the tuning on."""
+    podwire = Podwire(home, f"t{os.getpid()}")
+    podwire.env |= {"XDG_CACHE_HOME": str(tmp_path), "PODWIRE_CPYTHON_TUNING": "off"}
+    podwire.env["PYTHONPATH"] = f"{tmp_path}:{podwire.env.get('PYTHONPATH', '')}"  # a new process
+    assert node_with_a_pod(podwire, FEW_NODES + 1) * 1024 > 10_000_000
+    assert not list(tmp_path.glob("podwire/order-*"))
 
 
 @pytest.mark.parametrize("cache", ["/dev/null", "relative"])
@@ -137,31 +145,3 @@ def test_bytecode_of_installations_that_went_does_not_pile_up(
     assert len(list((tmp_path / "podwire").iterdir())) == MAX_BYTECODE
     assert Path(sys.pycache_prefix or "").is_dir()
     assert not sys.dont_write_bytecode
-
-
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="others allocate in another order")
-def test_blocks_lie_together_when_the_gaps_of_the_heap_are_filled() -> None:
-    # In a process of its own: no other thread may allocate meanwhile.
-    code = """if True:
-        import ctypes
-        from podwire.emulator.base.cpython.memory import fill_gaps
-
-        python = ctypes.pythonapi
-        allocate = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_size_t)(("PyMem_RawMalloc", python))
-        free = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyMem_RawFree", python))
-
-        def span():
-            blocks = [allocate(200) for _ in range(50)]
-            return max(blocks) - min(blocks)
-
-        blocks = [allocate(200) for _ in range(1000)]
-        for block in blocks[::2]:
-            free(block)
-        before = span()
-        fill_gaps()
-        print(before, span())
-    """
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    before, after = map(int, done.stdout.split())
-    assert after == 49 * 208
-    assert before > after

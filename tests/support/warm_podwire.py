@@ -232,9 +232,7 @@ if __name__ == "__main__":
         if not module.name.endswith(".__main__"):
             importlib.import_module(module.name)
     from podwire.agents.apiserver.definitions import shapes
-    from podwire.emulator.base.cpython import code_layout as order
-    from podwire.emulator.base.cpython import immortal
-    from podwire.emulator.base.cpython import profile_file as order_file
+    from podwire.emulator.base.cpython import code_layout, immortal, profile_file
     from podwire.emulator.base.cpython.memory import use_large_pages
     from podwire.emulator.cluster.components import preload
     from podwire.emulator.cluster.spec import cluster_file as spec
@@ -242,9 +240,8 @@ if __name__ == "__main__":
     # What each cluster would compute again.
     shapes()
     preload.share_code(network := spec.load_spec("").network)
-    order.move_code_together(order_file.OrderFile(network.name).order)
-    if sys.version_info < (3, 14):  # there an order's recorder would no longer find the functions
-        immortal.make_all_immortal()
+    code_layout.move_code_together(profile_file.ProfileFile(network.name).profile)
+    immortal.make_all_immortal()
     gc.freeze()  # forks would copy what the collector looks at
     use_large_pages()
     gc.enable()

@@ -1,16 +1,14 @@
-"""Saves memory of nodes: code that they run is moved to adjacent pages before they are forked.
+"""Moves the code that nodes run to adjacent pages before they are forked, to save their memory.
 
-Forked nodes share memory until they write to it, page by page.  Python writes even when it only
-runs code: a call changes the reference count of the function's code object, and the look-up of an
-attribute that of its name.  A node runs one function in seven, and these are scattered over all
-pages: it would copy 3 MiB for 1 MiB of code.
+Forked nodes share a page until they write to it, and Python writes even when it only runs code: a
+call changes the reference count of the code object, and an attribute lookup that of the name.  A
+node runs one function in seven, scattered over all pages, and would copy 3 MiB for 1 MiB of code.
 
-The remedy is that of a linker with an order file.  An ``Order`` lists the functions that a node
-runs and the names in them; ``order_recorder.py`` makes it from a running node.
-``move_code_together`` copies the code objects of these functions to one place.  For names, which
-exist once in the interpreter, ``intern_names`` creates them one after the other, before any module
-is imported that uses them.  An order that lacks functions, or has some that no longer exist, only
-costs memory.
+The remedy is that of a profile-guided linker.  A code layout ``Profile``, recorded by
+``profile_recorder.py``, lists the functions that a node runs and the strings in them.
+``move_code_together`` copies their code objects to one place.  ``intern_strings`` creates the
+strings consecutively, before any module that uses them is imported.  An outdated profile only costs
+memory.
 """
 
 from __future__ import annotations
@@ -23,28 +21,30 @@ from dataclasses import dataclass, field
 from types import CodeType, FunctionType
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.cpython.tuning import is_enabled
+
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-# So few nodes do without this and without immortal objects: a third of a second matters more than
-# 9 MB for each.
+# Clusters up to this size skip the code layout and immortal objects: a third of a second of their
+# start matters more than 9 MB per node.
 FEW_NODES: Final = 5
-# If a larger part of an order's functions does not exist, it was made for another version.
+# If a larger part of a profile's functions does not exist, it was made for another version.
 MAX_MISSING: Final = 0.1
 # The interpreter keeps only one copy of each string in code that looks like a name.  Names of inner
 # functions contain angle brackets.
 NOT_A_NAME: Final = re.compile(r"[^\w.<>]|^$", re.ASCII)
 
-_names: Final[list[str]] = []
+_strings: Final[list[str]] = []
 # The replaced code objects.  If they were freed, nodes would put new objects there and so copy the
 # pages.
 _originals: Final[list[CodeType]] = []
-# What was moved last, by this process or before its fork, and what came of it.
+# The functions that were moved last, possibly before a fork, and the result.
 _last_move: tuple[Mapping[str, frozenset[str]], bool] = ({}, False)
 
 
 @dataclass(frozen=True, slots=True)
-class Order:
+class Profile:
     """The functions that a node runs."""
 
     # Qualified names by module.
@@ -60,16 +60,16 @@ class Order:
     until_ready: Mapping[str, frozenset[str]] = field(default_factory=dict)
 
 
-def order_of(
+def profile_of(
     functions: Iterable[FunctionType],
     *,
     until_ready: Iterable[FunctionType] = (),
     with_pods: bool,
-) -> Order:
-    """The order of these functions and the names in their code."""
+) -> Profile:
+    """Build the profile of these functions."""
     early, names = _by_module(until_ready)
     every, others = _by_module(functions)
-    return Order(
+    return Profile(
         every,
         (*sorted(names), *sorted(others - names)),
         with_pods,
@@ -101,32 +101,33 @@ def _add_names(value: object, names: set[str]) -> None:
         _add_names((value.co_name, value.co_qualname, value.co_names, value.co_consts), names)
 
 
-def intern_names(order: Order) -> None:
-    """Create the order's names; call it before importing the modules that use them."""
-    _names.extend(map(sys.intern, order.names))
+def intern_strings(profile: Profile) -> None:
+    """Intern the profile's strings; call it before importing the modules that use them."""
+    if is_enabled():
+        _strings.extend(map(sys.intern, profile.names))
 
 
 def all_functions() -> list[FunctionType]:
-    """Every function in this process."""
+    """Return every function in this process."""
     return [each for each in gc.get_objects() if type(each) is FunctionType]
 
 
-def move_code_together(order: Order) -> bool:
-    """Copy the code of the order's functions; returns True if nearly all of them exist.
+def move_code_together(profile: Profile) -> bool:
+    """Copy the code of the profile's functions; returns True if nearly all of them exist.
 
     Functions that are together already stay.
     """
     global _last_move
-    if not order.functions:
+    if not profile.functions or not is_enabled():
         return False
-    if order.functions == _last_move[0]:
+    if profile.functions == _last_move[0]:
         return _last_move[1]
     found: set[tuple[str, str]] = set()
     copies: dict[int, CodeType] = {}  # functions made by one decorator share their code
-    functions = [each for each in all_functions() if _is_in(each, order.functions)]
-    functions.sort(key=lambda function: not _is_in(function, order.until_ready))
+    functions = [each for each in all_functions() if _is_in(each, profile.functions)]
+    functions.sort(key=lambda function: not _is_in(function, profile.until_ready))
     for function in functions:
-        _look_at(function.__code__)
+        _fill_caches(function.__code__)
     for function in functions:
         found.add((function.__module__, function.__qualname__))
         original = function.__code__
@@ -136,8 +137,8 @@ def move_code_together(order: Order) -> bool:
             copies[id(original)] = copy = _copy(original)
         function.__code__ = copy
         function.__qualname__ = sys.intern(function.__qualname__)
-    exist = len(found) >= (1 - MAX_MISSING) * sum(map(len, order.functions.values()))
-    _last_move = order.functions, exist
+    exist = len(found) >= (1 - MAX_MISSING) * sum(map(len, profile.functions.values()))
+    _last_move = profile.functions, exist
     return exist
 
 
@@ -145,12 +146,12 @@ def _is_in(function: FunctionType, functions: Mapping[str, frozenset[str]]) -> b
     return function.__qualname__ in functions.get(function.__module__, ())
 
 
-def _look_at(code: CodeType) -> None:
-    """Have Python make what a copy needs and the original keeps: it would lie between copies."""
+def _fill_caches(code: CodeType) -> None:
+    """Fill the original's caches now; during the copy they would be allocated between copies."""
     _ = code.co_code, code.co_varnames, code.co_cellvars, code.co_freevars
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            _look_at(constant)
+            _fill_caches(constant)
 
 
 def _copy(code: CodeType) -> CodeType:

@@ -1,26 +1,18 @@
-"""Memory before forks: large pages, and what the C library has free between its blocks."""
+"""Tunes the memory of a process: large pages, the C allocator, and buffers of the interpreter."""
 
 from __future__ import annotations
 
 import contextlib
 import gc
+import sys
 from typing import Final
 
-# Larger blocks are rarely free between others, and fill a page of their own anyway.
-MAX_GAP_BYTES: Final = 1032
-# Sizes of blocks are multiples of this.
-_STEP: Final = 16
-# There are some hundred gaps after the imports of a cluster.  The limit is for C libraries that do
-# not allocate upwards, where the end of the heap is not recognized: it costs them up to 2 MB once.
-MAX_GAPS: Final = 2000
-# Too large for any gap, so it lies at the end of the heap.
-_END_BYTES: Final = 100_000
-# Python keeps objects up to this size in pools, each with blocks of one size.
-MAX_SMALL_BYTES: Final = 512
-POOL_BYTES: Final = 16 * 1024
-# Imports leave half as many.  The limit is for a Python without pools (PYTHONMALLOC=malloc).
-MAX_POOL_GAPS: Final = 100_000
+from podwire.emulator.base.cpython.tuning import is_enabled
 
+# asyncio allocates a receive buffer of 256 KiB per TLS connection.  A node keeps half a dozen
+# watches open and the API server of 100 nodes a thousand, all with little traffic; longer data (a
+# record has up to 16 KiB) takes several reads.
+TLS_BUFFER_BYTES: Final = 8 * 1024
 # What a page table of x86-64 and most others can describe by one entry.
 LARGE_PAGE: Final = 1 << 21
 # Linux 6.1: put what is there into a large page now, whatever the machine's setting is.
@@ -28,11 +20,13 @@ _MADV_COLLAPSE: Final = 25
 
 
 def use_large_pages() -> None:
-    """Put this process's data into large pages where the system can; it takes some 50 ms.
+    """Move this process's data into large pages if the system can; this takes about 50 ms.
 
-    A fork copies an entry for each page, and its end removes it: a quarter of the entries are left.
-    So it pays for whoever forks dozens of processes.  These still copy small pages when they write.
+    A fork copies one page table entry per page, and a quarter of them remain.  That pays off in a
+    process that forks dozens of others, which still copy only small pages when they write.
     """
+    if not is_enabled():
+        return
     try:
         import ctypes
 
@@ -52,59 +46,31 @@ def use_large_pages() -> None:
 
 
 def trim() -> None:
-    """Return garbage, and what the C library has free between its blocks; it takes a few ms.
+    """Collect garbage and return the C allocator's free memory to the system, in a few ms.
 
-    glibc returns by itself only what is free at the end of its heap.  Other libraries have no such
-    function, and need none.
+    glibc returns only the free end of its heap by itself.  Other C libraries need no such call.
     """
-    # A role's process has hidden what it imported; in others a search may take a second.
+    # A component has frozen its imports; in other processes a collection can take a second.
     if gc.get_freeze_count():
         gc.collect()
-    # Processes that never free much do not import it, and a Python that was built without libffi
-    # does not have it.
+    if not is_enabled():
+        return
+    # Imported late: most processes never free much, and a build without libffi lacks it.
     with contextlib.suppress(ImportError, AttributeError):
         import ctypes
 
         ctypes.CDLL(None).malloc_trim(0)
 
 
-def fill_gaps() -> None:
-    """Use up what the C library has free between its blocks, for good; it takes a millisecond.
+def use_small_tls_buffers() -> None:
+    """Give this process's future TLS connections receive buffers of ``TLS_BUFFER_BYTES``."""
+    if is_enabled():
+        from asyncio import sslproto
 
-    A forked process would get these gaps first when it allocates, each on another page that it must
-    copy.  Afterwards it gets adjacent blocks at the end of the heap.
-    """
-    try:
-        import ctypes
-    except ImportError:  # as above
-        return
-    python = ctypes.pythonapi
-    allocate = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.c_size_t)(("PyMem_RawMalloc", python))
-    free = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyMem_RawFree", python))
-    end = allocate(_END_BYTES)
-    if end is None:
-        return
-    left = MAX_GAPS
-    for size in range(MAX_GAP_BYTES, 0, -_STEP):
-        while left and (allocate(size) or end) < end:
-            left -= 1
-    free(end)
+        sslproto.SSLProtocol.max_size = TLS_BUFFER_BYTES
 
 
-def fill_pools() -> None:
-    """The same for Python's pools of small objects; it takes 30 ms.
-
-    It pays only if objects are immortal: else a forked process copies most of these pages anyway.
-    """
-    try:
-        import ctypes
-    except ImportError:  # as above
-        return
-    signature = ctypes.PYFUNCTYPE(ctypes.c_size_t, ctypes.c_size_t)
-    allocate = signature(("PyObject_Malloc", ctypes.pythonapi))
-    left = MAX_POOL_GAPS
-    for size in range(MAX_SMALL_BYTES, 0, -_STEP):
-        sizes = [size] * (POOL_BYTES // size)
-        # Until as many blocks as a pool has come from no more than two.
-        while left > 0 and len({block // POOL_BYTES for block in map(allocate, sizes)}) > 2:
-            left -= len(sizes)
+def clear_type_cache() -> None:
+    """Empty the attribute cache before a fork: evicting an entry would write to a shared page."""
+    if is_enabled():
+        sys._clear_type_cache()

@@ -1,7 +1,7 @@
-"""Keeps the order of a node's functions (``order.py``) in a file, for the next clusters.
+"""Stores the code layout profile (``code_layout.py``) for later clusters.
 
-There is one file for each installation, Python and pod network, in the user's cache folder.  If it
-is missing, damaged or cannot be written, nodes only take more memory, so nothing here raises.
+The user's cache directory has one file per installation, Python and pod network.  If it is missing,
+damaged or unwritable, nodes only take more memory, so nothing here raises.
 """
 
 from __future__ import annotations
@@ -14,21 +14,21 @@ import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.cpython import interned_strings as early_names
-from podwire.emulator.base.cpython.code_layout import Order
+from podwire.emulator.base.cpython import interned_strings
+from podwire.emulator.base.cpython.code_layout import Profile
 from podwire.emulator.base.files.cache_files import cache_folder, write_user_file
 from podwire.emulator.base.files.user_files import read_user_file
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-# An order file has about 100 KB; a much larger file is something else.
+# A profile file has about 100 KB; a much larger file is something else.
 MAX_BYTES: Final = 1 << 20
 KIND: Final = "order-"
 
 
-class OrderFile:
-    """The order file of this installation for one pod network; ``order`` is what it contained."""
+class ProfileFile:
+    """This installation's file for one pod network; ``profile`` is what it contained."""
 
     def __init__(self, network: str, folder: Path | None = None) -> None:
         """``folder`` replaces the user's cache folder."""
@@ -38,16 +38,16 @@ class OrderFile:
         self.path = folder / f"{KIND}{key:08x}.json"
         # Installing another version writes this module's file again.
         self._installation = Path(__file__).stat().st_mtime_ns
-        self.order = self.read()
+        self.profile = self.read()
 
-    def read(self) -> Order:
-        """The order in the file, or an empty one."""
+    def read(self) -> Profile:
+        """The profile in the file, or an empty one."""
         try:
             return self._parse(_read(self.path, os.stat(self.path).st_mtime_ns))
         except (OSError, ValueError, TypeError, LookupError, AttributeError, RecursionError):
-            return Order()
+            return Profile()
 
-    def _parse(self, data: Any) -> Order:
+    def _parse(self, data: Any) -> Profile:
         functions, until_ready = (
             {module: frozenset(found) for module, found in by_module.items()}
             for by_module in (data["functions"], data.get("until_ready", {}))
@@ -55,7 +55,7 @@ class OrderFile:
         names = tuple(data["names"])
         if not all(type(name) is str for name in names):
             raise TypeError("a name is not a string")
-        return Order(
+        return Profile(
             functions,
             names,
             with_pods=data["with_pods"] is True,
@@ -63,19 +63,19 @@ class OrderFile:
             until_ready=until_ready,
         )
 
-    def write(self, order: Order) -> None:
+    def write(self, profile: Profile) -> None:
         """Replace the file atomically."""
         data = {
-            "installation": self._installation if order.is_current else None,
-            "with_pods": order.with_pods,
-            "functions": _sorted(order.functions),
-            "until_ready": _sorted(order.until_ready),
-            "names": order.names,
+            "installation": self._installation if profile.is_current else None,
+            "with_pods": profile.with_pods,
+            "functions": _sorted(profile.functions),
+            "until_ready": _sorted(profile.until_ready),
+            "names": profile.names,
         }
         write_user_file(self.path, json.dumps(data).encode(), KIND)
-        if order.is_current:
-            early = self.path.with_name(early_names.early_file(self._network))
-            write_user_file(early, "\n".join(order.names).encode(), early_names.KIND)
+        if profile.is_current:
+            early = self.path.with_name(interned_strings.strings_file(self._network))
+            write_user_file(early, "\n".join(profile.names).encode(), interned_strings.KIND)
 
 
 @functools.lru_cache(1)

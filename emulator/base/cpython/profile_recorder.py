@@ -1,8 +1,8 @@
-"""Records which functions a node ran, as the order (``order.py``) for the next clusters.
+"""Records which functions a node ran, as the code layout profile for later clusters.
 
-When a function runs, the interpreter changes its code object: it counts the first calls there and
-specializes instructions.  So a function ran if the memory of its code object differs from what it
-was before the fork.  This is checked once, when the node ends, and does not slow the node down.
+The interpreter counts calls and specializes instructions inside a code object.  So a function ran
+if the memory of its code object has changed since the fork.  The check runs when the node is ready
+and when it stops, and costs nothing in between.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ from dataclasses import replace
 from types import FunctionType
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.cpython.code_layout import all_functions, order_of
+from podwire.emulator.base.cpython.code_layout import all_functions, profile_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
     from typing import Any
 
-    from podwire.emulator.base.cpython.code_layout import Order
-    from podwire.emulator.base.cpython.profile_file import OrderFile
+    from podwire.emulator.base.cpython.code_layout import Profile
+    from podwire.emulator.base.cpython.profile_file import ProfileFile
     from podwire.emulator.host.role import RoleEnv
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
@@ -41,8 +41,7 @@ class Coverage:
         self._functions = list(functions)
         codes = [function.__code__ for function in self._functions]
         head = object.__basicsize__
-        # Numbers, not objects: to look at an object is to count a reference, so a node would copy
-        # the pages of all.
+        # Addresses, not objects: touching each object would make the node copy all their pages.
         self._addresses = array("Q", [id(code) + head for code in codes])
         self._sizes = array("Q", [code.__sizeof__() - head for code in codes])
         self._before = self._hashes()
@@ -60,23 +59,23 @@ class Coverage:
             return array("q", [hash(os.pread(descriptor, *place)) for place in places])
 
 
-class OrderRecorder:
-    """Writes the order file when a node ends.
+class ProfileRecorder:
+    """Writes the profile file when a node ends.
 
-    An order that was recorded without pods is used until a node has pods; the next cluster then
+    A profile that was recorded without pods is used until a node has pods; the next cluster then
     records a new one.
     """
 
-    def __init__(self, order: Order, file: OrderFile, run_pod: Callable[..., object]) -> None:
+    def __init__(self, profile: Profile, file: ProfileFile, run_pod: Callable[..., object]) -> None:
         """Create it before the fork.  ``run_pod`` is a function that runs only if a node has pods.
 
         Raises OSError as Coverage does.
         """
         assert isinstance(run_pod, FunctionType)
-        self._order = order
+        self._profile = profile
         self._file = file
         self._run_pod = run_pod
-        self._coverage = Coverage([run_pod] if order.is_current else all_functions())
+        self._coverage = Coverage([run_pod] if profile.is_current else all_functions())
         self._until_ready: list[FunctionType] = []
 
     async def record(self, node: Role, env: RoleEnv) -> None:
@@ -87,7 +86,7 @@ class OrderRecorder:
             nonlocal ready
             ready = True
             env.on_ready(info)
-            if not self._order.is_current:
+            if not self._profile.is_current:
                 with contextlib.suppress(OSError):
                     self._until_ready = self._coverage.ran()
 
@@ -107,9 +106,9 @@ class OrderRecorder:
             ran = self._coverage.ran()
         except OSError:
             return
-        if not self._order.is_current:
+        if not self._profile.is_current:
             with_pods = self._run_pod in ran
-            order = order_of(ran, until_ready=self._until_ready, with_pods=with_pods)
-            self._file.write(order)
+            profile = profile_of(ran, until_ready=self._until_ready, with_pods=with_pods)
+            self._file.write(profile)
         elif ran:
-            self._file.write(replace(self._order, is_current=False))
+            self._file.write(replace(self._profile, is_current=False))

@@ -1,8 +1,7 @@
-"""Saves memory in processes with many idle TLS connections."""
+"""Fills OpenSSL's tables and buffers before a fork, so that the children share them."""
 
 from __future__ import annotations
 
-import asyncio.sslproto
 import contextlib
 import ssl
 from typing import TYPE_CHECKING, Final
@@ -10,18 +9,9 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from pathlib import Path
 
-# asyncio allocates a receive buffer of 256 KiB per TLS connection.  A node keeps half a dozen
-# watches open and the API server of 100 nodes a thousand, all with little traffic; longer data (a
-# record has up to 16 KiB) takes several reads.
-TLS_BUFFER_BYTES: Final = 8 * 1024
 # With more connections a node copies no fewer pages.
 WARM_UP_CONNECTIONS: Final = 4
 _kept_connections: Final[list[object]] = []
-
-
-def use_small_tls_buffers() -> None:
-    """Let TLS connections made from now on receive into ``TLS_BUFFER_BYTES``, process-wide."""
-    asyncio.sslproto.SSLProtocol.max_size = TLS_BUFFER_BYTES
 
 
 def warm_up_handshakes(client: ssl.SSLContext, cert: Path, key: Path, name: str) -> None:

@@ -13,6 +13,7 @@ import sys
 import tempfile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.cpython import tuning
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import CONTROL_PLANE_FILES, FILES_PER_NODE
 from podwire.emulator.cluster.client.kubectl_lookup import advice, find_kubectl
@@ -54,7 +55,7 @@ class Finding(NamedTuple):
 
 def clusters() -> Iterator[Finding]:
     """What ``podwire up`` needs."""
-    for check in (_python, _open_files, _loopback, _ports, _home, _kubectl):
+    for check in (_python, _tuning, _open_files, _loopback, _ports, _home, _kubectl):
         yield check()
 
 
@@ -136,6 +137,16 @@ def _python() -> Finding:
     found = f"{platform.python_version()} on {platform.system()} {platform.release()}"
     more = "" if is_there else f"; Podwire needs {wanted} or newer, and Linux"
     return Finding("Python", is_there, found + more)
+
+
+def _tuning() -> Finding:
+    try:
+        tuning.check_variable()
+    except UsageError as error:
+        return Finding("CPython tuning", False, str(error))
+    reason = tuning.reason_disabled()
+    text = f"off ({reason}); nodes of large clusters need about three times the memory"
+    return Finding("CPython tuning", True, text if reason else "on")
 
 
 def _open_files() -> Finding:

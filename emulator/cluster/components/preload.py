@@ -17,10 +17,10 @@ from podwire.agents.kubelet.container import Container
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.iptables import first_rules
 from podwire.emulator.base.cpython.code_layout import FEW_NODES, move_code_together
-from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS, make_all_immortal
-from podwire.emulator.base.cpython.memory import fill_gaps, fill_pools
-from podwire.emulator.base.cpython.profile_file import OrderFile
-from podwire.emulator.base.cpython.profile_recorder import OrderRecorder
+from podwire.emulator.base.cpython.immortal import make_all_immortal
+from podwire.emulator.base.cpython.profile_file import ProfileFile
+from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
+from podwire.emulator.base.cpython.tuning import is_enabled
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_role import kubeconfig
 from podwire.emulator.cluster.components.roles import is_crowd, roles_of
@@ -46,8 +46,8 @@ if TYPE_CHECKING:
 # faster.
 SHARED_IMAGES: Final = ("nginx", "busybox")
 SHARED_COMMANDS: Final = ("sh", "ip", "sleep", "echo", "test", "cat", "wget", "curl")
-# What a node's first lines of log, tasks and files ask abstract classes about.  The answer is no,
-# which these remember; but to find out, they ask all their subclasses: 300 KiB of copied pages.
+# Subclass checks that every node makes.  Abstract classes cache the negative result, but computing
+# it visits all their subclasses, which would copy 300 KiB of pages.
 UNRELATED: Final = (
     (Coroutine, (FunctionType, NoneType, list, asyncio.Task)),
     (Mapping, (str,)),
@@ -55,78 +55,76 @@ UNRELATED: Final = (
 )
 
 
-def warm_up(plan: ClusterPlan, order_file: OrderFile | None) -> dict[str, Role]:
+def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Role]:
     """Import and compute in the parent process what all nodes need, so that they share its memory.
 
     Returns the role of each node, by its name.
     """
-    has_many = is_crowd(len(plan.nodes), os.cpu_count() or 1)
-    if plan.is_disposable and not has_many:
-        # Few nodes that live for a test need not save memory: it would take a tenth of their start.
+    is_large = is_crowd(len(plan.nodes), os.cpu_count() or 1)
+    if plan.is_disposable and not is_large:
+        # In a test's small cluster, saving memory would cost a tenth of the start.
         _share_beginning(plan.spec.network)
         return configure(plan)
-    order_file = order_file or OrderFile(plan.spec.network.name)
     credentials = Credentials.read(plan.pki)
     client = _share_contexts(plan, credentials)
     if client is not None:
         pair = credentials.apiserver
         warm_up_handshakes(client, pair.cert, pair.key, plan.api_host)
-    if has_many:
-        # Cluster DNS.  Whoever needs what cannot be imported says so himself.
+    if is_large:
+        # Cluster DNS.  A node that needs it reports an import error.
         with contextlib.suppress(ImportError, OSError):
             import podwire.emulator.userland.dns.asking
             import podwire.emulator.userland.images.coredns  # noqa: F401
     share_code(plan.spec.network)
-    saves_memory = len(plan.nodes) > FEW_NODES
-    immortalizes = HAS_IMMORTALS and saves_memory
-    fill_gaps()  # so that the moved code lies together, too
-    if immortalizes:
-        fill_pools()
-    order = order_file.order
-    if saves_memory and not move_code_together(order):
-        order = replace(order, is_current=False)
     roles = roles_of(plan, credentials)
-    if not (plan.is_disposable or (order.is_current and order.with_pods)):
-        first = max(plan.nodes, key=lambda node: node.spec.takes_pods).spec.name
-        with contextlib.suppress(OSError):  # no order is recorded then
-            recorder = OrderRecorder(order, order_file, run_pod=Container.run)
-            roles[first] = functools.partial(recorder.record, roles[first])
-    if immortalizes:
-        make_all_immortal()
-        fill_pools()
-    fill_gaps()
+    if is_enabled():
+        _optimize_memory(plan, roles, profile_file or ProfileFile(plan.spec.network.name))
     return roles
 
 
+def _optimize_memory(plan: ClusterPlan, roles: dict[str, Role], file: ProfileFile) -> None:
+    """Lay out the code of a large cluster, and have one node record a missing profile."""
+    saves_memory, profile = len(plan.nodes) > FEW_NODES, file.profile
+    if saves_memory and not move_code_together(profile):
+        profile = replace(profile, is_current=False)
+    if not (plan.is_disposable or (profile.is_current and profile.with_pods)):
+        first = max(plan.nodes, key=lambda node: node.spec.takes_pods).spec.name
+        with contextlib.suppress(OSError):  # no profile is recorded then
+            recorder = ProfileRecorder(profile, file, run_pod=Container.run)
+            roles[first] = functools.partial(recorder.record, roles[first])
+    if saves_memory:
+        make_all_immortal()
+
+
 def configure(plan: ClusterPlan) -> dict[str, Role]:
-    """The same where the code is there already: what depends on the cluster's credentials."""
+    """Return the nodes' roles in a process that has already loaded their code."""
     credentials = Credentials.read(plan.pki)
     _share_contexts(plan, credentials)
     return roles_of(plan, credentials)
 
 
 def _share_contexts(plan: ClusterPlan, credentials: Credentials) -> ssl.SSLContext | None:
-    """Make the TLS contexts that all nodes use; returns that of clients of the API server."""
+    """Create the TLS contexts that all nodes use, and return the API client's."""
     with contextlib.suppress(OSError, ssl.SSLError):  # the kubelets report it
         server_context(str(credentials.kubelet.cert), str(credentials.kubelet.key))
     return kubeconfig(plan, credentials, NODE).ssl_context()
 
 
 def share_code(network: Network) -> None:
-    """Import what all nodes run, and learn to read the rules that all of them have."""
+    """Import what all nodes run, and parse the iptables rules that they have in common."""
     _share_beginning(network)
     for image in SHARED_IMAGES:
         default_registry().resolve(image)
     for command in SHARED_COMMANDS:
         node_commands().find(command)
-    # Last, since imports may have them forget it.
+    # Last, because imports can invalidate these caches.
     for abstract, others in UNRELATED:
         for other in others:
             issubclass(other, abstract)
 
 
 def _share_beginning(network: Network) -> None:
-    """The part of it that nodes need until they are ready."""
+    """Load only what nodes need to become ready."""
     network.warm_up()
     _learn_rules(network.pod_cidr)
     huffman.decode(huffman.encode(b"?"))  # makes its tables

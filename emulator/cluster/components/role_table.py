@@ -14,8 +14,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.base.cpython.code_layout import FEW_NODES, intern_names
-from podwire.emulator.base.cpython.profile_file import OrderFile
+from podwire.emulator.base.cpython.code_layout import FEW_NODES, intern_strings
+from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.cluster.supervisor.process import run_role
 from podwire.emulator.cluster.supervisor.zygote import NODES
@@ -48,7 +48,7 @@ class RoleTable:
         """``listener`` is the API server's, if it listens already."""
         self._plan = plan
         self._listener = listener
-        self._order_file: OrderFile | None = None
+        self._profile_file: ProfileFile | None = None
         self._nodes: dict[str, Role] = {}
 
     def preparations(self) -> Preparations:
@@ -64,9 +64,9 @@ class RoleTable:
     def _begin(self) -> None:
         """Read what earlier clusters left, before any module is imported that it helps with."""
         if not self._plan.is_disposable:
-            self._order_file = OrderFile(self._plan.spec.network.name)
+            self._profile_file = ProfileFile(self._plan.spec.network.name)
             if len(self._plan.nodes) > FEW_NODES:
-                intern_names(self._order_file.order)
+                intern_strings(self._profile_file.profile)
 
     def _prepare_etcd(self) -> None:
         self._begin()
@@ -85,7 +85,7 @@ class RoleTable:
     def _prepare_nodes(self) -> None:
         from podwire.emulator.cluster.components.preload import warm_up
 
-        self._nodes = warm_up(self._plan, self._order_file)
+        self._nodes = warm_up(self._plan, self._profile_file)
 
     def _configure_nodes(self) -> None:
         from podwire.emulator.cluster.components.preload import configure

@@ -7,7 +7,7 @@ import resource
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
+from podwire.emulator.base.cpython.immortal import has_immortals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 SERVERS: Final = 4
 SERVERS_BYTES: Final = 150_000_000
 # What a node takes, and what each other node adds to it; see docs/benchmarks.md.
-NODE_BYTES: Final = 7_500_000 if HAS_IMMORTALS else 14_700_000
-PEER_BYTES: Final = 2_500 if HAS_IMMORTALS else 4_400
+NODE_BYTES: Final = 7_500_000 if has_immortals() else 14_700_000
+PEER_BYTES: Final = 2_500 if has_immortals() else 4_400
 
 
 class Room(NamedTuple):

@@ -13,11 +13,11 @@ import sys
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.cpython.memory import use_small_tls_buffers
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.notices import Notices, format_time
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.base.rng import real_rng
-from podwire.emulator.base.tls.buffers import use_small_tls_buffers
 from podwire.emulator.cluster.state.log_file import LogFile
 from podwire.emulator.host.role import RoleEnv
 from podwire.emulator.host.sockets.guard import Guard

@@ -35,6 +35,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import msgpack
 
+from podwire.emulator.base.cpython.memory import clear_type_cache
 from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
@@ -141,8 +142,7 @@ def hide_objects() -> None:
     while nobody touches it, and to find it would take 50 ms.
     """
     gc.freeze()
-    # Empty the cache of attribute lookups: replacing an entry in a child writes to a shared page.
-    sys._clear_type_cache()
+    clear_type_cache()
 
 
 class _Zygote:

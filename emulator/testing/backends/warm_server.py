@@ -20,10 +20,10 @@ from typing import Final, NoReturn
 
 import msgpack
 
-from podwire.emulator.base.cpython.code_layout import intern_names, move_code_together
+from podwire.emulator.base.cpython.code_layout import intern_strings, move_code_together
 from podwire.emulator.base.cpython.immortal import make_all_immortal
-from podwire.emulator.base.cpython.memory import fill_gaps, use_large_pages
-from podwire.emulator.base.cpython.profile_file import OrderFile
+from podwire.emulator.base.cpython.memory import use_large_pages
+from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
@@ -130,8 +130,8 @@ def _run(request: bytes, out: int, err: int) -> NoReturn:
 def _import_all() -> None:
     """Do what every cluster's start would do again, for the default network."""
     network = load_spec("").network
-    order = OrderFile(network.name).order
-    intern_names(order)
+    profile = ProfileFile(network.name).profile
+    intern_strings(profile)
     import_aiohttp()
     for module in MODULES:
         importlib.import_module(module)
@@ -143,8 +143,7 @@ def _import_all() -> None:
     preload.share_code(network)
     shapes()  # of all kinds: each control plane would read them
     _prepare_credentials()
-    fill_gaps()
-    move_code_together(order)
+    move_code_together(profile)
     make_all_immortal()
     have_ready(network.name)
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.base.cpython.immortal import HAS_IMMORTALS
+from podwire.emulator.base.cpython.immortal import has_immortals
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.supervisor.capacity import Room, find_room, shortage
 
@@ -27,7 +27,7 @@ def test_nothing_is_said_of_a_cluster_that_fits() -> None:
 
 
 def test_one_line_says_what_it_takes_and_what_there_is() -> None:
-    takes = "10.15" if HAS_IMMORTALS else "19.25"
+    takes = "10.15" if has_immortals() else "19.25"
     assert shortage(1000, Room(8_000_000_000, 512)) == (
         f"1000 nodes need about {takes} GB of memory (8.00 GB are free) and 1004 processes "
         "(512 are allowed); starting anyway"

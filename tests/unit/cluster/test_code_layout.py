@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from podwire.emulator.base.cpython import code_layout as order
-from podwire.emulator.base.cpython.code_layout import Order, order_of
+from podwire.emulator.base.cpython import code_layout
+from podwire.emulator.base.cpython.code_layout import Profile, profile_of
 
 if TYPE_CHECKING:
     from types import FunctionType
@@ -30,36 +30,36 @@ def sums(limit: int) -> list[int]:
 
 
 def untouched() -> None:
-    """Not in the order."""
+    """Not in the profile."""
 
 
 def test_copied_functions_do_the_same() -> None:
     before, other = sums.__code__, untouched.__code__
-    assert order.move_code_together(Order({__name__: frozenset({"sums"})}))
+    assert code_layout.move_code_together(Profile({__name__: frozenset({"sums"})}))
     assert sums.__code__ is not before
     assert sums.__code__ == before
     assert untouched.__code__ is other
     assert sums(3) == [3, 4, 5]
 
 
-def test_an_order_of_other_code_is_told() -> None:
-    assert not order.move_code_together(Order())
-    assert not order.move_code_together(Order({__name__: frozenset({"sums", "gone"})}))
+def test_a_profile_of_other_code_is_told() -> None:
+    assert not code_layout.move_code_together(Profile())
+    assert not code_layout.move_code_together(Profile({__name__: frozenset({"sums", "gone"})}))
     assert sums(2) == [2, 3]
 
 
 def test_names_made_beforehand_are_the_ones_code_uses(monkeypatch: pytest.MonkeyPatch) -> None:
     made: list[str] = []
-    monkeypatch.setattr(order, "_names", made)
+    monkeypatch.setattr(code_layout, "_strings", made)
     names = [f"seldom_seen_{each}" for each in ("first", "second")]
-    order.intern_names(Order(names=tuple(names)))
+    code_layout.intern_strings(Profile(names=tuple(names)))
     assert made == names
     code = compile("a.seldom_seen_second", "test", "eval")
     assert code.co_names[1] is made[1]
 
 
-def test_an_order_has_functions_and_the_names_in_their_code() -> None:
-    made = order_of([cast("FunctionType", sums)], with_pods=True)
+def test_a_profile_has_functions_and_the_names_in_their_code() -> None:
+    made = profile_of([cast("FunctionType", sums)], with_pods=True)
     assert made.functions == {__name__: frozenset({"sums"})}
     assert {"range", "add", "sums", "sums.<locals>.add"} <= set(made.names)
     assert "not a name" not in made.names

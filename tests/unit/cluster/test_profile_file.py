@@ -1,4 +1,4 @@
-"""The order file: kept for the next cluster, and never a reason to fail."""
+"""The profile file: kept for the next cluster, and never a reason to fail."""
 
 from __future__ import annotations
 
@@ -8,33 +8,35 @@ from pathlib import Path
 
 import pytest
 
-from podwire.emulator.base.cpython import profile_file as order_file
-from podwire.emulator.base.cpython.code_layout import Order
-from podwire.emulator.base.cpython.interned_strings import early_file
-from podwire.emulator.base.cpython.profile_file import MAX_BYTES, OrderFile
+from podwire.emulator.base.cpython import profile_file
+from podwire.emulator.base.cpython.code_layout import Profile
+from podwire.emulator.base.cpython.interned_strings import strings_file
+from podwire.emulator.base.cpython.profile_file import MAX_BYTES, ProfileFile
 from podwire.emulator.base.files.cache_files import MAX_FILES, cache_folder
 
-ORDER = Order({"json": frozenset({"loads", "dumps"})}, ("loads", "dumps"), True, is_current=True)
+PROFILE = Profile(
+    {"json": frozenset({"loads", "dumps"})}, ("loads", "dumps"), True, is_current=True
+)
 
 
 def test_what_was_written_is_read_by_the_next_cluster(tmp_path: Path) -> None:
-    OrderFile("flannel", tmp_path / "new" / "podwire").write(ORDER)
-    assert OrderFile("flannel", tmp_path / "new" / "podwire").order == ORDER
-    assert OrderFile("calico", tmp_path / "new" / "podwire").order == Order()
+    ProfileFile("flannel", tmp_path / "new" / "podwire").write(PROFILE)
+    assert ProfileFile("flannel", tmp_path / "new" / "podwire").profile == PROFILE
+    assert ProfileFile("calico", tmp_path / "new" / "podwire").profile == Profile()
 
 
 def test_a_file_of_another_installation_is_used_until_there_is_a_new_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    module = tmp_path / "order_file.py"
+    module = tmp_path / "profile_file.py"
     module.touch()
-    monkeypatch.setattr(order_file, "__file__", str(module))
-    OrderFile("flannel", tmp_path).write(ORDER)
+    monkeypatch.setattr(profile_file, "__file__", str(module))
+    ProfileFile("flannel", tmp_path).write(PROFILE)
     os.utime(module, (1, 1))
-    upgraded = OrderFile("flannel", tmp_path)
-    assert upgraded.order.functions == ORDER.functions
-    assert not upgraded.order.is_current
-    upgraded.write(ORDER)
+    upgraded = ProfileFile("flannel", tmp_path)
+    assert upgraded.profile.functions == PROFILE.functions
+    assert not upgraded.profile.is_current
+    upgraded.write(PROFILE)
     assert upgraded.read().is_current
 
 
@@ -57,73 +59,73 @@ def test_a_file_of_another_installation_is_used_until_there_is_a_new_one(
     ],
 )
 def test_a_damaged_file_is_none(tmp_path: Path, text: str) -> None:
-    file = OrderFile("flannel", tmp_path)
+    file = ProfileFile("flannel", tmp_path)
     file.path.write_text(text, errors="surrogateescape")
-    assert file.read() == Order()
-    file.write(ORDER)
-    assert file.read() == ORDER
+    assert file.read() == Profile()
+    file.write(PROFILE)
+    assert file.read() == PROFILE
 
 
 def test_what_is_no_file_is_none(tmp_path: Path) -> None:
-    file = OrderFile("flannel", tmp_path)
+    file = ProfileFile("flannel", tmp_path)
     os.mkfifo(file.path)
-    assert file.read() == Order()
+    assert file.read() == Profile()
     file.path.unlink()
     file.path.mkdir()
-    assert file.read() == Order()
-    file.write(ORDER)
-    assert {each.name for each in tmp_path.iterdir()} == {file.path.name, early_file("flannel")}
+    assert file.read() == Profile()
+    file.write(PROFILE)
+    assert {each.name for each in tmp_path.iterdir()} == {file.path.name, strings_file("flannel")}
 
 
 def test_other_users_files_and_folders_are_left_alone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    file = OrderFile("flannel", tmp_path / ".cache" / "podwire")
-    file.write(ORDER)
+    file = ProfileFile("flannel", tmp_path / ".cache" / "podwire")
+    file.write(PROFILE)
     written = file.path.read_bytes()
     monkeypatch.setattr(os, "geteuid", lambda: tmp_path.stat().st_uid + 1)
-    assert file.read() == Order()
-    file.write(Order())
+    assert file.read() == Profile()
+    file.write(Profile())
     assert file.path.read_bytes() == written
-    OrderFile("flannel", tmp_path / "other" / "podwire").write(ORDER)
+    ProfileFile("flannel", tmp_path / "other" / "podwire").write(PROFILE)
     assert not (tmp_path / "other").exists()
 
 
 def test_a_link_in_the_way_is_not_written_through(tmp_path: Path) -> None:
-    file = OrderFile("flannel", tmp_path / "cache")
+    file = ProfileFile("flannel", tmp_path / "cache")
     precious = tmp_path / "precious"
     precious.write_text("mine")
     file.path.parent.mkdir()
     file.path.symlink_to(precious)
-    file.write(ORDER)
+    file.write(PROFILE)
     assert precious.read_text() == "mine"
-    assert file.read() == ORDER
+    assert file.read() == PROFILE
 
 
 def test_a_folder_that_cannot_be_written_is_done_without(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    file = OrderFile("flannel", tmp_path / "file" / "podwire")
-    file.write(ORDER)
-    assert file.read() == Order()
+    file = ProfileFile("flannel", tmp_path / "file" / "podwire")
+    file.write(PROFILE)
+    assert file.read() == Profile()
 
 
 def test_readers_never_see_half_a_file(tmp_path: Path) -> None:
-    file = OrderFile("flannel", tmp_path)
+    file = ProfileFile("flannel", tmp_path)
     names = tuple(f"name_{number}" for number in range(1000))
-    orders = [Order({}, names, is_current=True), Order({}, names[::-1], is_current=True)]
-    file.write(orders[0])
+    profiles = [Profile({}, names, is_current=True), Profile({}, names[::-1], is_current=True)]
+    file.write(profiles[0])
     stop = threading.Event()
 
     def write() -> None:
         while not stop.is_set():
-            for each in orders:
+            for each in profiles:
                 file.write(each)
 
     writer = threading.Thread(target=write)
     writer.start()
     try:
         for _ in range(200):
-            assert file.read() in orders
+            assert file.read() in profiles
     finally:
         stop.set()
         writer.join()
@@ -135,11 +137,16 @@ def test_files_of_installations_that_went_do_not_pile_up(tmp_path: Path) -> None
         old.touch()
         os.utime(old, (number, number))
     (tmp_path / "something else").touch()
-    file = OrderFile("flannel", tmp_path)
-    file.write(ORDER)
+    file = ProfileFile("flannel", tmp_path)
+    file.write(PROFILE)
     left = {each.name for each in tmp_path.iterdir()}
     assert len(left) == MAX_FILES + 2
-    kept = {"something else", early_file("flannel"), file.path.name, f"order-{MAX_FILES + 4}.json"}
+    kept = {
+        "something else",
+        strings_file("flannel"),
+        file.path.name,
+        f"order-{MAX_FILES + 4}.json",
+    }
     assert kept <= left
 
 

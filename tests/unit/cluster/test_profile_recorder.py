@@ -8,11 +8,10 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from podwire.emulator.base.clock import real_clock
-from podwire.emulator.base.cpython import code_layout as order
-from podwire.emulator.base.cpython import profile_recorder as order_recorder
-from podwire.emulator.base.cpython.code_layout import Order, move_code_together
-from podwire.emulator.base.cpython.profile_file import OrderFile
-from podwire.emulator.base.cpython.profile_recorder import Coverage, OrderRecorder
+from podwire.emulator.base.cpython import code_layout, profile_recorder
+from podwire.emulator.base.cpython.code_layout import Profile, move_code_together
+from podwire.emulator.base.cpython.profile_file import ProfileFile
+from podwire.emulator.base.cpython.profile_recorder import Coverage, ProfileRecorder
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.host.role import RoleEnv
 
@@ -39,8 +38,8 @@ def watch_pods(count: int) -> int:
 @pytest.fixture(autouse=True)
 def there_is_nothing_else(monkeypatch: pytest.MonkeyPatch) -> None:
     ours = [watch_pods, Pods.__init__, Pods.start]
-    monkeypatch.setattr(order_recorder, "all_functions", lambda: ours)
-    monkeypatch.setattr(order, "all_functions", lambda: ours)
+    monkeypatch.setattr(profile_recorder, "all_functions", lambda: ours)
+    monkeypatch.setattr(code_layout, "all_functions", lambda: ours)
 
 
 def test_one_call_is_enough_to_be_seen() -> None:
@@ -60,8 +59,8 @@ def test_one_call_is_enough_to_be_seen() -> None:
     assert coverage.ran() == [after]
 
 
-def run_node(order: Order, file: OrderFile, *, pods: bool = False) -> Order:
-    """Run a node that is told to end; returns the order for the next cluster."""
+def run_node(profile: Profile, file: ProfileFile, *, pods: bool = False) -> Profile:
+    """Run a node that is told to end; returns the profile for the next cluster."""
 
     async def node(env: RoleEnv) -> None:
         env.ready()
@@ -71,19 +70,19 @@ def run_node(order: Order, file: OrderFile, *, pods: bool = False) -> Order:
         raise asyncio.CancelledError
 
     # As in a new process: code that has run often changes no more.
-    for function in order_recorder.all_functions():
+    for function in profile_recorder.all_functions():
         function.__code__ = function.__code__.replace()
-    move_code_together(order)
-    recorder = OrderRecorder(order, file, run_pod=Pods.start)
+    move_code_together(profile)
+    recorder = ProfileRecorder(profile, file, run_pod=Pods.start)
     env = RoleEnv(real_clock(), real_rng())
     with pytest.raises(asyncio.CancelledError):
         asyncio.run(recorder.record(node, env))
     return file.read()
 
 
-def test_a_node_without_pods_leaves_an_order_until_one_has_pods(tmp_path: Path) -> None:
-    file = OrderFile("flannel", tmp_path)
-    idle = run_node(file.order, file)
+def test_a_node_without_pods_leaves_a_profile_until_one_has_pods(tmp_path: Path) -> None:
+    file = ProfileFile("flannel", tmp_path)
+    idle = run_node(file.profile, file)
     assert "watch_pods" in idle.functions[__name__]
     assert "Pods.start" not in idle.functions[__name__]
     assert idle.is_current
@@ -104,12 +103,12 @@ def test_a_node_without_pods_leaves_an_order_until_one_has_pods(tmp_path: Path) 
 
 
 def test_a_node_that_did_not_start_leaves_nothing(tmp_path: Path) -> None:
-    file = OrderFile("flannel", tmp_path)
+    file = ProfileFile("flannel", tmp_path)
 
     async def node(env: RoleEnv) -> None:
         raise OSError("no")
 
-    recorder = OrderRecorder(Order(), file, run_pod=Pods.start)
+    recorder = ProfileRecorder(Profile(), file, run_pod=Pods.start)
     with pytest.raises(OSError, match="no"):
         asyncio.run(recorder.record(node, RoleEnv(real_clock(), real_rng())))
     assert not file.path.exists()
