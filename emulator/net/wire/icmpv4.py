@@ -9,15 +9,13 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.wire.checksum import checksum
 
 HEADER_LEN: Final = 8
-ECHO_REPLY, UNREACHABLE, REDIRECT, ECHO_REQUEST, TIME_EXCEEDED, PARAMETER_PROBLEM = (
-    0,
-    3,
-    5,
-    8,
-    11,
-    12,
-)
+ECHO_REPLY: Final = 0
+UNREACHABLE: Final = 3
 SOURCE_QUENCH: Final = 4
+REDIRECT: Final = 5
+ECHO_REQUEST: Final = 8
+TIME_EXCEEDED: Final = 11
+PARAMETER_PROBLEM: Final = 12
 ERROR_TYPES: Final = frozenset(
     (UNREACHABLE, SOURCE_QUENCH, REDIRECT, TIME_EXCEEDED, PARAMETER_PROBLEM)
 )
@@ -27,10 +25,17 @@ REPLY_QUERY: Final = {reply: query for query, reply in QUERY_REPLY.items()}
 # The types that have an identifier.
 QUERY_TYPES: Final = frozenset((*QUERY_REPLY, *REPLY_QUERY))
 # Codes of UNREACHABLE (RFC 792, RFC 1122 section 3.2.2.1, RFC 1812 section 5.2.7.1).
-NET, HOST, PROTOCOL, PORT, FRAG_NEEDED = 0, 1, 2, 3, 4
-NET_PROHIBITED, HOST_PROHIBITED, ADMIN_PROHIBITED = 9, 10, 13
+NET: Final = 0
+HOST: Final = 1
+PROTOCOL: Final = 2
+PORT: Final = 3
+FRAG_NEEDED: Final = 4
+NET_PROHIBITED: Final = 9
+HOST_PROHIBITED: Final = 10
+ADMIN_PROHIBITED: Final = 13
 # Codes of TIME_EXCEEDED.
-TTL, REASSEMBLY = 0, 1
+TTL: Final = 0
+REASSEMBLY: Final = 1
 
 _HEADER: Final = struct.Struct("!BBHI")
 

@@ -28,7 +28,7 @@ TCP: Final = 6
 UDP: Final = 17
 
 # Without options: first byte, flags and offset, TTL, protocol, addresses, TCP or UDP ports.
-PLAIN_HEADER: Final = struct.Struct("!B5xHBB2xIIHH")
+PLAIN_HEADER: Final[struct.Struct] = struct.Struct("!B5xHBB2xIIHH")
 PLAIN_FIRST_BYTE: Final = 0x45
 _HEADER: Final = struct.Struct("!BBHHHBBHII")
 _FIELDS: Final = struct.Struct("!B5xHBB2xII")
