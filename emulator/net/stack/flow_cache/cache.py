@@ -20,7 +20,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, GsoPacket, Underlay
 from podwire.emulator.net.stack.flow_cache.echo import EchoEntry
-from podwire.emulator.net.stack.flow_cache.entry import FlowEntry, header_key, plain_flow
+from podwire.emulator.net.stack.flow_cache.entry import (
+    FlowEntry,
+    header_key,
+    plain_flow,
+    protocol_at,
+)
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.flow_cache.outer import OUTER_LEN, has_outer, outer_key
 from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, Packet
@@ -61,7 +66,7 @@ class FlowCache:
 
     def _is_new(self, key: _Key, data: bytes, at: int) -> bool:
         """True for the first datagram of a flow: a question and its answer need no entry."""
-        if data[at + 9] != UDP or key in self._seen:
+        if protocol_at(data, at) != UDP or key in self._seen:
             return False
         if len(self._seen) >= MAX_ENTRIES:
             self._seen.clear()
@@ -78,7 +83,7 @@ class FlowCache:
         # Something changed while the packet was handled: part of its log may be outdated.
         if self._generation != kernel.generation:
             return
-        kind = EchoEntry if data[offset + 9] == ICMP else FlowEntry
+        kind = EchoEntry if protocol_at(data, offset) == ICMP else FlowEntry
         if kind is EchoEntry and not EchoEntry.can_repeat(data, offset, flow):
             return
         entry = kind.of(data, offset, flow, outer=outer)

@@ -42,6 +42,11 @@ def plain_flow(data: bytes, at: int, end: int) -> bool:
     return proto == UDP or (proto == ICMP and data[at + 20] in (ECHO_REQUEST, ECHO_REPLY))
 
 
+def protocol_at(data: bytes, at: int) -> int:
+    """Return the protocol number of the packet that starts at ``data[at]``."""
+    return data[at + 9]
+
+
 def header_key(data: bytes, start: int, prefix: int) -> bytes:
     """The bytes that identify a flow: prefix, TOS, flags, TTL, protocol, addresses, ports.
 
