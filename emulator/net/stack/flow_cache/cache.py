@@ -19,15 +19,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, GsoPacket, Underlay
-from podwire.emulator.net.stack.flow_cache.echo import EchoEntry
-from podwire.emulator.net.stack.flow_cache.entry import (
+from podwire.emulator.net.stack.flow_cache.ipv4.echo import EchoEntry
+from podwire.emulator.net.stack.flow_cache.ipv4.entry import (
     FlowEntry,
     header_key,
     plain_flow,
     protocol_at,
 )
+from podwire.emulator.net.stack.flow_cache.ipv4.outer import OUTER_LEN, has_outer, outer_key
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
-from podwire.emulator.net.stack.flow_cache.outer import OUTER_LEN, has_outer, outer_key
 from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, Packet
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.underlay import Egress, GsoPacket, Underlay
-from podwire.emulator.net.stack.flow_cache.outer import OUTER_LEN, OuterReader, OuterWriter
+from podwire.emulator.net.stack.flow_cache.ipv4.outer import OUTER_LEN, OuterReader, OuterWriter
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
 from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY, ECHO_REQUEST
 

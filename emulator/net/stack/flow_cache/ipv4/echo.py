@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.stack.flow_cache.entry import FlowEntry
+from podwire.emulator.net.stack.flow_cache.ipv4.entry import FlowEntry
 from podwire.emulator.net.stack.packet import Packet
 
 if TYPE_CHECKING:
