@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
-from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, missing_jumps
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
+from tests.support.proxy_rules import desired_ruleset
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from podwire.agents.kubeproxy.core.desired import desired_ruleset
 from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, ServicePort
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig
 from podwire.agents.kubeproxy.iptables import IptablesProxier
@@ -17,6 +16,7 @@ from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.netfilter import Netfilter
 from tests.support.effort import examples
+from tests.support.proxy_rules import desired_ruleset
 
 keys = st.builds(
     Key, st.sampled_from(["default", "ns1"]), st.sampled_from("abcdef"), st.sampled_from(["", "p"])

@@ -17,13 +17,14 @@ from podwire.agents.apiserver import definitions
 from podwire.agents.apiserver.protocol import body
 from podwire.agents.apiserver.protocol.negotiate import JSON, PROTOBUF, YAML
 from podwire.agents.kubelet.core.spec import PodSpec
-from podwire.agents.kubeproxy.core.model import read_service, read_slices
+from podwire.agents.kubeproxy.core.model import read_service
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.kube.apimachinery.table import TableOptions, table
 from tests.property.test_null_members import SPECS, merged
 from tests.support.effort import examples
+from tests.support.proxy_rules import read_slices
 
 if TYPE_CHECKING:
     from collections.abc import Callable

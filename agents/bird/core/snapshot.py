@@ -374,12 +374,6 @@ def routes(speaker: Speaker, afi: Afi = Afi.IPV4) -> Iterator[RouteInfo]:
             yield route_info(net, path, selected=index == 0)
 
 
-def routes_of(speaker: Speaker, net: Net) -> tuple[RouteInfo, ...]:
-    """The routes of exactly one network."""
-    paths = speaker.tables[net.afi].paths(net.key)
-    return tuple(route_info(net, path, selected=i == 0) for i, path in enumerate(paths))
-
-
 def exported(speaker: Speaker, name: str, afi: Afi = Afi.IPV4) -> tuple[tuple[Net, Attrs], ...]:
     """The routes announced to a BGP peer (Adj-RIB-Out); KeyError for an unknown name."""
     exporter = speaker.peers[name].exchange.exporters.get(afi)

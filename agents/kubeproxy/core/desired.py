@@ -4,19 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.kubeproxy.core import modern, names, release_1_5
-from podwire.agents.kubeproxy.core.model import NO_BACKENDS
-from podwire.agents.kubeproxy.core.ruleset import LARGE_CLUSTER_ENDPOINTS, Ruleset, Table
+from podwire.agents.kubeproxy.core import modern, release_1_5
 from podwire.agents.kubeproxy.core.topology import Choice, choose
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Mapping
+    from collections.abc import Container
 
-    from podwire.agents.kubeproxy.core.model import Backends, Key, ServicePort
-    from podwire.agents.kubeproxy.core.ruleset import NodeConfig, PortRules
-
-# Of the common rules, those in these chains come after the rules of services.
-_SERVICES_FIRST = (names.SERVICES, names.FORWARD)
+    from podwire.agents.kubeproxy.core.model import Backends, ServicePort
+    from podwire.agents.kubeproxy.core.ruleset import NodeConfig, PortRules, Ruleset
 
 
 def common_rules(node: NodeConfig) -> Ruleset:
@@ -48,31 +43,3 @@ def port_rules(
     if not node.behavior.has_legacy_rules:
         return modern.port_rules(service, chosen, node, large=large, known=known)
     return release_1_5.port_rules(service, chosen, node)
-
-
-def desired_ruleset(
-    services: Iterable[ServicePort], endpoints: Mapping[Key, Backends], node: NodeConfig
-) -> Ruleset:
-    """All rules for a node, as the kube-proxy version of its era writes them."""
-    ordered = sorted(services, key=lambda port: (port.key.text(node.behavior), port.protocol))
-    known = [(service, endpoints.get(service.key, NO_BACKENDS)) for service in ordered]
-    large = sum(len(backends) for _, backends in known) > LARGE_CLUSTER_ENDPOINTS
-    common = common_rules(node)
-    first, last = zip(*map(_divide, (common.filter, common.nat)), strict=True)
-    node_ports = set()
-    for service, backends in known:
-        made = port_rules(service, choose_endpoints(service, backends, node), node, large=large)
-        first[0].add(made.filter)
-        first[1].add(made.nat)
-        node_ports |= made.node_ports
-    for table, rest in zip(first, last, strict=True):
-        table.add(rest)
-    return Ruleset(first[0], first[1], common.jumps, tuple(sorted(node_ports)))
-
-
-def _divide(common: Table) -> tuple[Table, Table]:
-    """What comes before and after the rules of services."""
-    first, last = Table(dict(common.chains)), Table()
-    for rule in common.rules:
-        (last if rule.split(" ", 2)[1] in _SERVICES_FIRST else first).rules.append(rule)
-    return first, last

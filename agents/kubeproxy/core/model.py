@@ -319,12 +319,6 @@ def _join(parts: list[Backends]) -> Backends:
     return Backends.of(endpoint for part in parts for endpoint in part.every())
 
 
-def read_slices(slices: Iterable[Object], node_name: str) -> dict[Key, Backends]:
-    """The endpoints of EndpointSlices by service port; later names win for the same address."""
-    ordered = sorted(slices, key=lambda piece: str(piece["metadata"].get("name")))
-    return join_slices(read_slice(piece, node_name) for piece in ordered)
-
-
 def _read_endpoint(entry: Object, ip: str, port: int, *, is_local: bool) -> Endpoint:
     conditions = entry.get("conditions") or {}
     # If absent, ready and serving are true.

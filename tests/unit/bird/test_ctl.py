@@ -13,7 +13,7 @@ import pytest
 from podwire.agents.bird.core.config import Limit, LimitAction
 from podwire.agents.bird.core.messages.message import UPDATE
 from podwire.agents.bird.core.net import Afi, Net, parse_address
-from podwire.agents.bird.core.snapshot import routes, routes_of
+from podwire.agents.bird.core.snapshot import routes
 from podwire.agents.bird.ctl.core.command import Symbols, parse
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.expression import holds, parse_expression
@@ -24,6 +24,7 @@ from podwire.agents.bird.ctl.core.times import Times
 from podwire.agents.bird.ctl.server import MAX_COMMAND, MAX_SESSIONS
 from podwire.emulator.net.addr import parse_ip
 from tests.support.bgp_node import attributes, neighbor, node
+from tests.support.bgp_routes import routes_of
 from tests.support.bgp_speakers import World, bgp, calico_bgp, channel, speaker_config
 from tests.support.bgp_updates import update
 from tests.support.bird_ctl import controlled, session, utc

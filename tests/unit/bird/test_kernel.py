@@ -29,7 +29,7 @@ from podwire.agents.bird.core.messages.capabilities import Capabilities
 from podwire.agents.bird.core.messages.message import UPDATE
 from podwire.agents.bird.core.net import Afi, Net, parse_address
 from podwire.agents.bird.core.routes import adj_rib_out as export
-from podwire.agents.bird.core.snapshot import routes, routes_of
+from podwire.agents.bird.core.snapshot import routes
 from podwire.agents.bird.core.speaker import Speaker
 from podwire.agents.bird.netlink import NamespacePort
 from podwire.emulator.base.errors import UsageError
@@ -37,6 +37,7 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.show.route import render_ip_route
 from tests.support.bgp_node import DIRECT, KERNEL, attributes, config, neighbor, node
+from tests.support.bgp_routes import routes_of
 from tests.support.bgp_speakers import HandPeer, bgp, channel, speaker_config
 from tests.support.bgp_updates import update
 

@@ -9,11 +9,11 @@ import pytest
 
 from podwire.agents.kubeproxy.core import names
 from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
-from podwire.agents.kubeproxy.core.desired import desired_ruleset
-from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Key, read_service, read_slices
+from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Key, read_service
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, Ruleset, missing_jumps
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
+from tests.support.proxy_rules import desired_ruleset, read_slices
 
 GOLDEN = Path(__file__).parent / "golden"
 NODE = NodeConfig("node-a", "192.168.0.2", Prefix.parse("10.0.0.0/8"), random_fully=False)
