@@ -10,8 +10,8 @@ A transcript is a text file.  A line with a prompt is a command, what follows is
 
 Standard output is indented, lines of standard error begin with ``!``, an exit status other than 0
 with ``?``.  The prompt names the place (``node``, ``pod``, ``peer``) and what differs from a
-modern node with GNU tools: ``busybox``, ``2017``.  ``image$`` has verbs of its own: ``run [-e
-NAME=VALUE]… IMAGE ARGUMENTS`` starts a container of that image at 10.2.59.4 and shows what the
+modern node with GNU tools: ``busybox``, ``netshoot``, ``2017``.  ``image$`` has verbs of its own:
+``run [-e NAME=VALUE]… IMAGE ARGUMENTS`` starts a container of that image at 10.2.59.4 and shows what the
 image brings, ``exec COMMAND`` runs a command in it, ``stop`` ends it and shows its log.
 
 ``python -m tests.support.transcripts FILE…`` writes the answers anew.
@@ -168,8 +168,9 @@ class _World:
     async def _shell(self, place: str, manners: list[str], command: str) -> tuple[int, str, str]:
         out, err = Buffer(), Buffer()
         busybox = "busybox" in manners
+        image = ("gnu", "netshoot") if "netshoot" in manners else ("gnu",)
         context = ShellContext(
-            commands=node_commands() if place == "node" else image_commands(("gnu",)),
+            commands=node_commands() if place == "node" else image_commands(image),
             kernel=self._kernel,
             ns=self._spaces[place],
             network=self._networks[place],

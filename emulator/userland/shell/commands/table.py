@@ -70,6 +70,7 @@ COMMANDS: Final = {
     "ip": "ip.ip",
     "kubectl": "kubectl.kubectl",
     "arp": "net.arp",
+    "arping": "net.arping",
     "brctl": "net.brctl",
     "bridge": "net.bridge",
     "ifconfig": "net.ifconfig",

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -37,6 +38,7 @@ Usage
 
 Options:
   <destination>      dns name or ip address
+  -b                 allow pinging broadcast
   -c <count>         stop after <count> replies
   -i <interval>      seconds between sending each packet
   -n                 no dns name resolution
@@ -96,6 +98,7 @@ class Options:
     timeout_s: float = 0.0
     deadline_s: float = 0.0
     quiet: bool = False
+    broadcast: bool = False
     # -M: "want" splits what is too large before it is sent, "do" refuses it.
     discovery: str = "want"
     source: str = ""
@@ -113,7 +116,9 @@ def parse_options(argv: list[str]) -> Options:
             _value(options, letter, value)
         elif letter == "q":
             options.quiet = True
-        elif letter not in "n46AOabDLrUvh":
+        elif letter == "b":
+            options.broadcast = True
+        elif letter not in "n46AOaDLrUvh":
             raise UsageError(f"invalid option -- '{letter}'")
     return options
 
@@ -190,9 +195,10 @@ def render_statistics(stats: Statistics, host: str, elapsed_s: float, *, busybox
     """The statistics at the end of the output."""
     lines = [f"\n--- {host} ping statistics ---\n"]
     if busybox:
+        duplicates = f"{stats.duplicates} duplicates, " if stats.duplicates else ""
         lines.append(
             f"{stats.sent} packets transmitted, {stats.received} packets received, "
-            f"{int(stats.loss)}% packet loss\n"
+            f"{duplicates}{int(stats.loss)}% packet loss\n"
         )
         if stats.received:
             mean = stats.sum_ms / stats.received
@@ -251,6 +257,12 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
             return 1
         ctx.err(f"ping: {options.host}: Name or service not known\n")
         return 2
+    if not busybox and _is_broadcast(ctx, parse_ip(address)):
+        if not options.broadcast:
+            hint = "Then -b. If not, check your local firewall rules"
+            ctx.err(f"ping: Do you want to ping broadcast? {hint}\n")
+            return 2
+        ctx.err("WARNING: pinging broadcast address\n")
     try:
         opened = ctx.network.open_ping(_source_address(ctx, options.source))
     except OSError as error:
@@ -258,6 +270,10 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
         return 1 if busybox else 2
     with opened as sock:
         return await _Session(ctx, options, address, sock, busybox=busybox).run()
+
+
+def _is_broadcast(ctx: ShellContext, ip: int) -> bool:
+    return ip != 0 and ctx.ns.address_type(ip) is AddressType.BROADCAST
 
 
 def _source_address(ctx: ShellContext, source: str) -> str:
@@ -287,6 +303,7 @@ class _Session:
         self._busybox = busybox
         self._stats = Statistics()
         self._sent_at: dict[int, float] = {}
+        self._replied: set[int] = set()
         self._done = asyncio.Event()
         self._failed = 0
 
@@ -346,6 +363,7 @@ class _Session:
         self._stats.sent += 1
         size = self._options.size
         payload = (bytes(range(256)) * (size // 256 + 1))[:size]
+        self._replied.discard(seq)
         self._sent_at[seq] = self._ctx.clock.monotonic()
         self._sock.send(
             self._address,
@@ -414,18 +432,23 @@ class _Session:
         if sent_at is None:
             return
         rtt_ms = (self._ctx.clock.monotonic() - self._sock.waited_s - sent_at) * 1000
-        self._stats.add(rtt_ms)
+        duplicate = " (DUP!)" if answer.seq in self._replied else ""
+        self._replied.add(answer.seq)
+        if duplicate:
+            self._stats.duplicates += 1
+        else:
+            self._stats.add(rtt_ms)
         if self._options.quiet:
             return
         if self._busybox:
             self._ctx.out(
                 f"{answer.size} bytes from {source}: seq={answer.seq - 1} ttl={answer.ttl} "
-                f"time={rtt_ms:.3f} ms\n"
+                f"time={rtt_ms:.3f} ms{duplicate}\n"
             )
         else:
             self._ctx.out(
                 f"{answer.size} bytes from {source}: icmp_seq={answer.seq} ttl={answer.ttl} "
-                f"time={format_ms(rtt_ms)} ms\n"
+                f"time={format_ms(rtt_ms)} ms{duplicate}\n"
             )
 
 

@@ -15,6 +15,7 @@ _PACKAGES: Final = {
     "wget": "wget",
     "dnsutils bind9-dnsutils bind9-host bind-tools bind-utils": "dig host nslookup",
     "iputils-ping iputils inetutils-ping": "ping",
+    "iputils-arping arping": "arping",
     "iputils-tracepath": "tracepath",
     "iproute2 iproute": "ip ss bridge",
     "net-tools": "ifconfig netstat route arp",
