@@ -11,8 +11,8 @@ A transcript is a text file.  A line with a prompt is a command, what follows is
 Standard output is indented, lines of standard error begin with ``!``, an exit status other than 0
 with ``?``.  The prompt names the place (``node``, ``pod``, ``peer``) and what differs from a
 modern node with GNU tools: ``busybox``, ``netshoot``, ``2017``.  ``image$`` has verbs of its own:
-``run [-e NAME=VALUE]… IMAGE ARGUMENTS`` starts a container of that image at 10.2.59.4 and shows what the
-image brings, ``exec COMMAND`` runs a command in it, ``stop`` ends it and shows its log.
+``run [-e NAME=VALUE]… IMAGE ARGUMENTS`` starts a container of that image at 10.2.59.4 and shows
+what the image brings, ``exec COMMAND`` runs a command in it, ``stop`` ends it and shows its log.
 
 ``python -m tests.support.transcripts FILE…`` writes the answers anew.
 """
