@@ -1,1 +1,5 @@
-"""The API server: Kubernetes objects in etcd, served to kubectl and to the agents."""
+"""The API server: serves Kubernetes objects from etcd to kubectl and the agents.
+
+``daemon`` assembles it and ``server`` routes each request to ``handlers``.  A write passes through
+``registry`` and ``admission`` to ``storage``; reads come from the watch cache.
+"""

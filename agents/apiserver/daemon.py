@@ -1,4 +1,4 @@
-"""The API server as a process: TLS listener, etcd, cache, handlers."""
+"""Assembles and runs the API server: TLS listener, etcd client, watch cache and handlers."""
 
 from __future__ import annotations
 
@@ -203,7 +203,7 @@ async def serve_at(
     async with asyncio.TaskGroup() as group:
         follower = group.create_task(cache.run(), name="apiserver.cache")
         await cache.loaded.wait()
-        told: dict[str, None] = {}
+        logged: dict[str, None] = {}
         served = {(each.group_version, each.kind): each for each in registry.all()}
         first = [
             (served[kind], each)
@@ -215,10 +215,10 @@ async def serve_at(
             services = objects.bucket(SERVICE).entries.values()
             found = dict.fromkeys(addresses.adopt(entry.obj for entry in services))
             for problem in found:
-                if problem not in told:
+                if problem not in logged:
                     env.log.warning("%s", problem)
-            told.clear()
-            told.update(found)
+            logged.clear()
+            logged.update(found)
             await bootstrap.run(
                 objects,
                 service_ip=addresses.first_ip,
@@ -256,7 +256,7 @@ async def serve_at(
             await calls.close()
             await aggregation.close()
             await nodes.close()
-            cache.end_watches()
+            cache.close_watches()
             handler.heartbeats.close()
             await runner.cleanup()
             workers.close()

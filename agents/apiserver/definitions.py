@@ -1,4 +1,4 @@
-"""The shipped data files, each read when first needed so that start-up stays fast."""
+"""Loads the generated data files lazily, to keep startup fast."""
 
 from __future__ import annotations
 

@@ -1,8 +1,7 @@
-"""Access to the API server from within its process, for the scheduler and controllers.
+"""An in-process client of the API server, for the scheduler and the controllers.
 
-Requests take the same way as others from the handler on, without connections, TLS and HTTP.
-Lists and watches give the objects of the watch cache themselves: they are decoded once for all, and
-nobody may change them.
+Requests use the regular handlers, without connections, TLS or HTTP.  Lists and watches return the
+shared objects of the watch cache, which callers must not modify.
 """
 
 from __future__ import annotations
@@ -83,7 +82,7 @@ class _InsideClient(RestClient):
         data: bytes | None,
         headers: Mapping[str, str] | None,
     ) -> RawResponse:
-        if self._aggregation.whose(path.strip("/").split("/")) is not None:
+        if self._aggregation.owner_of(path.strip("/").split("/")) is not None:
             return await super()._once(method, path, params, data, headers)
         request = Request.in_memory(
             method, path, params, data or b"", {**self._headers, **(headers or {})}
@@ -125,7 +124,7 @@ class _InsideClient(RestClient):
                 resource_version=resource_version,
                 page=page,
             )
-            return theirs._replace(items=[each for each in theirs.items if _is_whole(each)])
+            return theirs._replace(items=[each for each in theirs.items if _has_metadata(each)])
         with _failures():
             selection = self._selection(resource, namespace, label_selector, field_selector)
             await self._cache.fresh()
@@ -158,7 +157,7 @@ class _InsideClient(RestClient):
                 timeout_s=timeout_s,
                 bookmarks=bookmarks,
             ) as batches:
-                yield _whole(batches)
+                yield _with_metadata(batches)
             return
         with _failures():
             selection = self._selection(resource, namespace, label_selector, field_selector)
@@ -212,14 +211,14 @@ class _InsideClient(RestClient):
             timer.cancel()
 
 
-async def _whole(batches: AsyncIterator[WatchBatch]) -> AsyncIterator[WatchBatch]:
+async def _with_metadata(batches: AsyncIterator[WatchBatch]) -> AsyncIterator[WatchBatch]:
     async for batch in batches:
-        kept = [each for each in batch if each.type == "BOOKMARK" or _is_whole(each.object)]
+        kept = [each for each in batch if each.type == "BOOKMARK" or _has_metadata(each.object)]
         if kept:
             yield kept
 
 
-def _is_whole(obj: Obj) -> bool:
+def _has_metadata(obj: Obj) -> bool:
     """Whether an object of another server has what controllers need of each."""
     metadata = obj.get("metadata")
     return isinstance(metadata, dict) and bool(metadata.get("name") and metadata.get("uid"))

@@ -1,4 +1,4 @@
-"""From an HTTP request to the handler that answers it; every failure becomes a Status."""
+"""Routes each request to its handler, and turns every failure into a Status."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # A request that holds the event loop for longer is named in the log.
-MAX_STRETCH_S: Final = 0.25
+MAX_STALL_S: Final = 0.25
 # What system:public-info-viewer may read.
 _PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
 _STREAMS: Final = ("log", "exec", "attach", "portforward")
@@ -127,7 +127,7 @@ class ApiServer:
             try:
                 response = await work
             finally:
-                self._note_stretch(request, work.longest_s)
+                self._log_stall(request, work.longest_s)
         except StatusError as error:
             response = self._failure(error)
         except UsageError as error:
@@ -155,8 +155,8 @@ class ApiServer:
         self._log.exception("%s %s failed", request.method, request.target)
         return internal(text)
 
-    def _note_stretch(self, request: Request, longest_s: float) -> None:
-        if longest_s > MAX_STRETCH_S:
+    def _log_stall(self, request: Request, longest_s: float) -> None:
+        if longest_s > MAX_STALL_S:
             self._log.info(
                 "%s %s blocked the event loop for %.2f s", request.method, request.path, longest_s
             )
@@ -171,7 +171,7 @@ class ApiServer:
 
     async def _route(self, request: Request, user: UserInfo) -> web.StreamResponse:
         parts = [part for part in request.path.split("/") if part]
-        if (remote := self._aggregation.whose(parts)) is not None:
+        if (remote := self._aggregation.owner_of(parts)) is not None:
             return await self._aggregation.serve(request.connection, user, remote)
         match parts:
             case []:
@@ -180,7 +180,7 @@ class ApiServer:
             case ["version"]:
                 return respond(self._version)
             case [name, *_] if name in health.NAMES:
-                return await health.answer(request, parts, self._rest.objects.store)
+                return await health.serve(request, parts, self._rest.objects.store)
             case ["api"] | ["apis"]:
                 self._only_get(request)
                 return self._discovery.root(request, "/" + parts[0])
@@ -216,13 +216,13 @@ class ApiServer:
     async def _openapi(self, request: Request, version: str, path: str) -> web.StreamResponse:
         from podwire.agents.apiserver.openapi import documents as openapi
 
-        apart, custom = self._rest.objects.workers.run, self._definitions
+        run, custom = self._rest.objects.workers.run, self._definitions
         if version == "v2" and not path:
             theirs = await self._aggregation.schemas()
-            return await apart(lambda: openapi.v2(request, custom, theirs))
+            return await run(lambda: openapi.v2(request, custom, theirs))
         if version == "v3":
             theirs = await self._aggregation.schemas()
-            return await apart(lambda: openapi.v3(request, self._registry, custom, theirs, path))
+            return await run(lambda: openapi.v3(request, self._registry, custom, theirs, path))
         raise no_such_path()
 
     @staticmethod
@@ -255,7 +255,7 @@ class ApiServer:
         if self._gate is not None:
             resource = self._gate.resource(resource, user)
         if resource.strategy.note_user is not None:
-            resource = _noting(resource, resource.strategy.note_user, user_object(user))
+            resource = _recording_user(resource, resource.strategy.note_user, user_object(user))
         call = Call(request, user, resource, namespace, name, subresource)
         if resource.strategy.review is not None:
             return await self._review(call, resource.strategy.review)
@@ -265,8 +265,8 @@ class ApiServer:
             return await subresources.binding(self._rest, call)
         if resource.namespaced and name and not namespace:
             raise no_such_path()
-        if (answer := self._computed.answer(call)) is not None:
-            return await answer
+        if (computed := self._computed.serve(call)) is not None:
+            return await computed
         if resource.strategy.is_measured:
             return await self._metrics.serve(call)
         if subresource == "proxy" and resource.subresource("proxy") is not None:
@@ -283,7 +283,7 @@ class ApiServer:
         known = call.resource.subresource(call.subresource)
         assert known is not None, "the caller has looked for it"
         options = {"kind": known.kind, "apiVersion": "v1", **call.query}
-        await self._rest.ask(call, "CONNECT", options)
+        await self._rest.admit_subresource(call, "CONNECT", options)
 
     async def _old_proxy(
         self, request: Request, user: UserInfo, rest: list[str]
@@ -370,12 +370,14 @@ class ApiServer:
 def _require_public(request: Request) -> None:
     """Raise StatusError 403 unless anonymous users may read the path."""
     if request.path not in _PUBLIC_PATHS:
-        from podwire.agents.apiserver.rbac.core.attributes import attributes_of, refusal
+        from podwire.agents.apiserver.rbac.core.attributes import attributes_of, forbidden_error
 
-        raise refusal(ANONYMOUS, attributes_of(request.method, request.path, request.query))
+        raise forbidden_error(ANONYMOUS, attributes_of(request.method, request.path, request.query))
 
 
-def _noting(resource: ResourceType, note: Callable[[Obj, Obj], None], user: Obj) -> ResourceType:
+def _recording_user(
+    resource: ResourceType, note: Callable[[Obj, Obj], None], user: Obj
+) -> ResourceType:
     """A resource whose new objects say who has asked for them."""
     prepare = resource.strategy.prepare_for_create
 

@@ -1,5 +1,5 @@
-"""A BGP speaker that behaves like BIRD: protocol cores, tables, and one thin shell (daemon.py).
+"""A BGP speaker that behaves like BIRD.
 
-``core/config.py`` is its configuration, ``Speaker`` (core/speaker.py) makes all decisions,
-``BirdDaemon`` does the I/O, and ``core/snapshot.py`` has its state for display.
+``core/config.py`` defines the configuration, ``core/speaker.py`` has the logic, ``daemon.py`` does
+the I/O, and ``core/snapshot.py`` exposes the state for display.
 """

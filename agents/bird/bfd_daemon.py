@@ -1,7 +1,6 @@
-"""BFD's shell: UDP sockets on a node's loopback address, one timer, one session for each neighbour.
+"""The I/O of BFD: UDP sockets on the node's loopback address, and one session per neighbor.
 
-Addresses of neighbours are emulated; ``resolve`` gives the real ones.  Nothing here needs a
-privilege.
+``resolve`` maps a neighbor's emulated address to its real one.  No privileges are needed.
 """
 
 from __future__ import annotations

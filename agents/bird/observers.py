@@ -1,6 +1,6 @@
-"""Shells for monitoring: the connection to a BMP collector, a file of all messages (MRT).
+"""The I/O of monitoring: a connection to a BMP collector, and an MRT file of all messages.
 
-Both are ``MessageTap``s; ``Taps`` lets several be one.
+Both implement ``MessageTap``; ``Taps`` combines several taps.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.events import StateChanged
 from podwire.agents.bird.core.monitoring.bmp import BmpFeed, termination
-from podwire.agents.bird.core.monitoring.mrt import Ends, message_record, state_record
+from podwire.agents.bird.core.monitoring.mrt import Endpoints, message_record, state_record
 from podwire.agents.bird.core.net import Afi
 
 if TYPE_CHECKING:
@@ -162,7 +162,7 @@ class MrtLog:
         self._speaker: Speaker | None = None
         path.parent.mkdir(parents=True, exist_ok=True)
         self._file = path.open("ab", buffering=1 << 16)
-        self._room = MAX_MRT - self._file.tell()
+        self._bytes_left = MAX_MRT - self._file.tell()
         self._flushing = False
 
     def attach(self, speaker: Speaker) -> None:
@@ -178,8 +178,8 @@ class MrtLog:
         self, peer: str, connection: int, kind: int, body: bytes, *, received: bool, now: float
     ) -> None:
         """As ``MessageTap``."""
-        ends = self._ends(peer)
-        if ends is None:
+        endpoints = self._endpoints(peer)
+        if endpoints is None:
             return
         as4, path_ids = True, False
         assert self._speaker is not None
@@ -190,31 +190,31 @@ class MrtLog:
             path_ids = Afi.IPV4 in (negotiated.add_path_rx if received else negotiated.add_path_tx)
         at = self._clock.time()
         self._write(
-            message_record(at, ends, kind, body, received=received, as4=as4, path_ids=path_ids)
+            message_record(at, endpoints, kind, body, received=received, as4=as4, path_ids=path_ids)
         )
 
     def event(self, event: Event) -> None:
         """Handle an event of the speaker."""
         if isinstance(event, StateChanged):
-            ends = self._ends(event.peer)
-            if ends is not None:
-                self._write(state_record(self._clock.time(), ends, event.old, event.new))
+            endpoints = self._endpoints(event.peer)
+            if endpoints is not None:
+                self._write(state_record(self._clock.time(), endpoints, event.old, event.new))
 
-    def _ends(self, name: str) -> Ends | None:
+    def _endpoints(self, name: str) -> Endpoints | None:
         peer = self._speaker.peers.get(name) if self._speaker is not None else None
         if peer is None:
             return None
         config = peer.config
-        return Ends(config.peer_as, config.local_as, config.neighbor, peer.source_address)
+        return Endpoints(config.peer_as, config.local_as, config.neighbor, peer.source_address)
 
     def _write(self, data: bytes) -> None:
         if self._file.closed:
             return
-        if len(data) > self._room:
+        if len(data) > self._bytes_left:
             self._log.warning("mrt: %s is full (%d bytes)", self._path, MAX_MRT)
             self.close()
             return
-        self._room -= len(data)
+        self._bytes_left -= len(data)
         try:
             self._file.write(data)
         except OSError as error:

@@ -1,7 +1,7 @@
-"""Accepted connections whose peer is not configured yet.
+"""Holds accepted connections whose peer is not configured yet.
 
-Two nodes learn of each other at different moments, and a neighbour that is refused tries again only
-much later.
+Two nodes learn of each other at different times, and a rejected neighbor would retry only after a
+long delay.
 """
 
 from __future__ import annotations
@@ -42,9 +42,9 @@ class PendingConnections:
         if len(self._waiting) >= MAX_PENDING or tcp in self._waiting:
             return
         self._waiting[tcp] = host
-        loop.call_later(self._timeout_s, self._refuse, tcp)
+        loop.call_later(self._timeout_s, self._reject, tcp)
 
-    def _refuse(self, tcp: TcpConnection) -> None:
+    def _reject(self, tcp: TcpConnection) -> None:
         host = self._waiting.pop(tcp, None)
         if host is not None:
             self._log.info("Unexpected connect from unknown address %s", host)

@@ -102,7 +102,7 @@ def real_containers(config: KubeletConfig, log: logging.Logger) -> tuple[ImageRe
     made = RealContainers(store, config.twins, folder, config.host_paths, log)
     if config.image_names is not None:
         return KindRegistry(image_modules(), store), made
-    return RegistryWithStore(image_modules(), store, asks_registries=config.pulls_images), made
+    return RegistryWithStore(image_modules(), store, uses_registries=config.pulls_images), made
 
 
 class RealContainers(Containers):

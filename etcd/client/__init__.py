@@ -1,4 +1,4 @@
-"""The agents' etcd client."""
+"""The etcd client that the agents use."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""The connection to etcd: endpoints, dialing, failover, retries, authentication.
+"""The connection to etcd: endpoints, dialing, failover, retries and authentication.
 
-One endpoint serves all calls until it fails, reports that it has no leader, does not answer a
-lease's renewal in time, or does not answer a ping (a stopped process keeps its sockets open).  New
-calls then use the next endpoint; those in progress are not cut off.
+One endpoint serves all calls until it fails, reports that it has no leader, or does not respond in
+time to a lease renewal or a ping (a stopped process keeps its sockets open).  New calls then use
+the next endpoint; calls in progress continue.
 """
 
 from __future__ import annotations
@@ -263,7 +263,9 @@ class Channel:
         if connection is not None and connection.is_free and not self._tokens.active:
             # The usual case, without what only others need.
             try:
-                return response.FromString(await connection.ask(path, (), message, self._timeout_s))
+                return response.FromString(
+                    await connection.unary(path, (), message, self._timeout_s)
+                )
             except EtcdError as error:
                 last = error
                 self.leave_if_leaderless(connection, error)

@@ -112,15 +112,15 @@ class ClientStream:
 
 
 class ClientCall:
-    """A unary call in progress: ``answer`` is its response, or an EtcdError."""
+    """A unary call in progress: ``response`` is its response, or an EtcdError."""
 
-    __slots__ = ("_connection", "_data", "_id", "answer", "due_s", "timeout_s")
+    __slots__ = ("_connection", "_data", "_id", "due_s", "response", "timeout_s")
 
     def __init__(
         self,
         connection: ClientConnection,
         stream_id: int,
-        answer: asyncio.Future[bytes],
+        response: asyncio.Future[bytes],
         timeout_s: float,
         due_s: float,
     ) -> None:
@@ -128,7 +128,7 @@ class ClientCall:
         self._connection = connection
         self._id = stream_id
         self._data: list[bytes] = []
-        self.answer = answer
+        self.response = response
         self.timeout_s = timeout_s
         self.due_s = due_s
 
@@ -137,19 +137,19 @@ class ClientCall:
         self._data.append(data)
 
     def end(self, error: EtcdError | None) -> None:
-        if self.answer.done():
+        if self.response.done():
             return
         if error is None:
             try:
-                self.answer.set_result(self._message())
+                self.response.set_result(self._message())
             except EtcdError as unreadable:
                 error = unreadable
         if error is not None:
-            self.answer.set_exception(error)
+            self.response.set_exception(error)
 
     def _message(self) -> bytes:
         data = self._data[0] if len(self._data) == 1 else b"".join(self._data)
-        message = grpc.whole_message(data)
+        message = grpc.single_message(data)
         if message is not None:
             return message
         messages = grpc.MessageReader(MAX_RECEIVE_BYTES).feed(data)
@@ -339,20 +339,20 @@ class ClientConnection(asyncio.Protocol):
             and self._h2.open_streams < self._h2.peer_max_streams
         )
 
-    async def ask(
+    async def unary(
         self, path: str, metadata: tuple[Header, ...], message: bytes, timeout_s: float
     ) -> bytes:
         """Make a unary call, on a connection that ``is_free``; return the response's message."""
-        answer: asyncio.Future[bytes] = self._loop.create_future()
+        response: asyncio.Future[bytes] = self._loop.create_future()
         due_s = self._loop.time() + timeout_s
         stream_id = self._h2.open_stream(self._header_block(path, metadata))
-        self._streams[stream_id] = ClientCall(self, stream_id, answer, timeout_s, due_s)
+        self._streams[stream_id] = ClientCall(self, stream_id, response, timeout_s, due_s)
         self._h2.send_data(stream_id, grpc.frame(message), end_stream=True)
         self._began()
         if self._deadline is None or due_s < self._deadline.when():
             self._set_deadline(due_s)
         try:
-            return await answer
+            return await response
         finally:
             self.cancel(stream_id)
 

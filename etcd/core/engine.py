@@ -171,7 +171,7 @@ class Engine:
             raise EtcdError(*EMPTY_KEY)
         if len(key) + len(value) + PUT_OVERHEAD_BYTES > self._max_request_bytes:
             self._check_size(request)
-        if self._may_refuse_puts:
+        if self._may_reject_puts:
             self._check_space()
         if lease and lease not in self.leases:
             raise EtcdError(*LEASE_NOT_FOUND)
@@ -202,7 +202,7 @@ class Engine:
         if not txn.is_read_only(request):
             self._check_size(request)
             self._check_corrupt()
-            if self._may_refuse_puts and _has_puts(request):
+            if self._may_reject_puts and _has_puts(request):
                 self._check_space()
         write = self.store.write()
         response = txn.apply_txn(self.store, self.leases, write, request)
@@ -215,7 +215,7 @@ class Engine:
     def txn_payload(self, request: pb.TxnRequest) -> bytes:
         """Like ``txn``, with a serialized response: a third of the time for the usual writes."""
         puts = None
-        if not self._may_refuse_puts:
+        if not self._may_reject_puts:
             limit = self._max_request_bytes - RAFT_OVERHEAD_BYTES
             puts = guarded_puts.read(request, self.store, self.leases, self._max_txn_ops, limit)
         if puts is None:
@@ -252,7 +252,7 @@ class Engine:
             raise EtcdError(*REQUEST_TOO_LARGE)
 
     @property
-    def _may_refuse_puts(self) -> bool:
+    def _may_reject_puts(self) -> bool:
         """Whether an alarm or the quota may refuse puts."""
         return bool(self.alarms) or 0 < self._quota_bytes < self.store.size
 

@@ -34,7 +34,7 @@ def frame(message: bytes) -> bytes:
     return b"\0" + len(message).to_bytes(4, "big") + message
 
 
-def whole_message(data: bytes) -> bytes | None:
+def single_message(data: bytes) -> bytes | None:
     """Return the message if ``data`` is exactly one, small and not compressed; else None."""
     size = len(data) - PREFIX_BYTES
     if size < 0 or size > MAX_RECEIVE_BYTES or data[0]:

@@ -1,4 +1,4 @@
-"""Transactions that put keys which nobody else has changed: nearly all that API servers send.
+"""A fast path for optimistic puts, which are nearly all transactions of an API server.
 
 Source: k8s.io/apiserver/pkg/storage/etcd3 (OptimisticPut).
 """
@@ -64,7 +64,7 @@ def read(
 
 def payload(header: bytes, revision: int, count: int) -> bytes:
     """The TxnResponse after so many puts, with a serialized ResponseHeader."""
-    answer = b"\x18" + varint(revision)
+    response = b"\x18" + varint(revision)
     for tag in (b"\x0a", b"\x12", b"\x1a"):
-        answer = tag + bytes((len(answer),)) + answer
-    return b"\x0a" + bytes((len(header),)) + header + b"\x10\x01" + answer * count
+        response = tag + bytes((len(response),)) + response
+    return b"\x0a" + bytes((len(header),)) + header + b"\x10\x01" + response * count

@@ -225,7 +225,7 @@ def is_read_only(request: pb.TxnRequest) -> bool:
     return True
 
 
-def _holds(store: Store, compare: pb.Compare) -> bool:
+def _compare(store: Store, compare: pb.Compare) -> bool:
     kvs = store.range(compare.key, compare.range_end).kvs
     if not kvs:
         return compare.target != pb.Compare.VALUE and _compare_one(_MISSING, compare)
@@ -267,7 +267,7 @@ class _Path:
     __slots__ = ("nested", "ops", "succeeded")
 
     def __init__(self, store: Store, request: pb.TxnRequest) -> None:
-        self.succeeded = all(_holds(store, compare) for compare in request.compare)
+        self.succeeded = all(_compare(store, compare) for compare in request.compare)
         self.ops = request.success if self.succeeded else request.failure
         self.nested = [
             _Path(store, op.request_txn) if op.HasField("request_txn") else None for op in self.ops
@@ -293,12 +293,12 @@ def apply_txn(
 def count_ranges(response: pb.TxnResponse) -> int:
     """Count the range responses of a transaction, nested ones included."""
     count = 0
-    for answer in response.responses:
-        match answer.WhichOneof("response"):
+    for result in response.responses:
+        match result.WhichOneof("response"):
             case "response_range":
                 count += 1
             case "response_txn":
-                count += count_ranges(answer.response_txn)
+                count += count_ranges(result.response_txn)
             case _:
                 pass
     return count
@@ -339,14 +339,14 @@ def _check_path_ranges(store: Store, path: _Path) -> None:
 def _run_path(store: Store, write: WriteTxn, path: _Path) -> pb.TxnResponse:
     response = pb.TxnResponse(header=pb.ResponseHeader(), succeeded=path.succeeded)
     for op, nested in zip(path.ops, path.nested, strict=True):
-        answer = response.responses.add()
+        result = response.responses.add()
         if nested is not None:
-            answer.response_txn.CopyFrom(_run_path(store, write, nested))
+            result.response_txn.CopyFrom(_run_path(store, write, nested))
         elif op.HasField("request_range"):
             found = range_response(store, op.request_range, write.seen_revision)
-            answer.response_range.CopyFrom(found)
+            result.response_range.CopyFrom(found)
         elif op.HasField("request_put"):
-            answer.response_put.CopyFrom(apply_put(write, store, op.request_put))
+            result.response_put.CopyFrom(apply_put(write, store, op.request_put))
         else:
-            answer.response_delete_range.CopyFrom(apply_delete(write, op.request_delete_range))
+            result.response_delete_range.CopyFrom(apply_delete(write, op.request_delete_range))
     return response

@@ -1,7 +1,7 @@
 """Watches: which changes to send to which client.
 
 A watcher is *synced* when all changes up to ``revision`` (the hub's newest) have been sent to it;
-new commits are then sent at once.  A watcher that starts in the past, or whose stream's buffer is
+new commits are then sent immediately.  A watcher that starts in the past, or whose buffer is
 full, is *unsynced*: ``sync`` sends it changes from the store's history, several revisions at a
 time, as its stream permits.  So a slow watcher is never dropped and never delays others.
 
@@ -174,8 +174,8 @@ class WatchHub:
 
     def reject(self, stream: WatchStream, reason: str) -> None:
         """Reject a requested watch."""
-        refusal = pb.WatchResponse(watch_id=-1, created=True, canceled=True, cancel_reason=reason)
-        self._respond(stream, refusal, self.revision)
+        rejection = pb.WatchResponse(watch_id=-1, created=True, canceled=True, cancel_reason=reason)
+        self._respond(stream, rejection, self.revision)
 
     def _create(self, stream: WatchStream, request: pb.WatchCreateRequest) -> None:
         key = request.key or b"\0"

@@ -1,4 +1,4 @@
-"""Auth.Authenticate: unlike the other calls of Auth it waits, for the password's verification."""
+"""Auth.Authenticate, which unlike other Auth calls waits for the password check."""
 
 from __future__ import annotations
 
@@ -27,15 +27,15 @@ class AuthenticateCall:
         assert isinstance(request, pb.AuthenticateRequest)
         if not self._started:
             self._started = True
-            self._member.auth.authenticate(request, self._answer)
+            self._member.auth.authenticate(request, self._respond)
 
-    def _answer(self, outcome: pb.AuthenticateResponse | EtcdError) -> None:
+    def _respond(self, outcome: pb.AuthenticateResponse | EtcdError) -> None:
         if self._ended:
             return
         if isinstance(outcome, EtcdError):
             self._reply.finish(outcome)
         else:
-            self._reply.answer(outcome.SerializeToString())
+            self._reply.respond(outcome.SerializeToString())
 
     def on_half_close(self) -> None:
         if not self._started:

@@ -1,7 +1,7 @@
 """etcd's command-line flags, environment variables and configuration file.
 
 Every flag of etcd 3.4 and 3.5 is in one of three tables: flags with an effect, flags without one
-here (logged when given), and flags whose effect is not supported, which are refused.  Sources: etcd
+here (logged when given), and unsupported flags, which are rejected.  Sources: etcd
 server/etcdmain/{config,help}.go, server/embed/config.go.
 """
 
@@ -111,7 +111,7 @@ _SWITCHES: Final = frozenset(
     )
 )
 # Unsupported flag -> the only value that is accepted, its default.
-REFUSED: Final = {
+REJECTED: Final = {
     "wal-dir": "",
     "discovery": "",
     "discovery-fallback": "proxy",
@@ -151,7 +151,7 @@ def names() -> dict[str, tuple[str, bool]]:
     found = {name: (text.lstrip("?"), name in _SWITCHES) for name, text in USED.items()}
     for name, text in IGNORED.items():
         found[name] = (f"accepted without effect: {text}", name in _SWITCHES)
-    for name in REFUSED:
+    for name in REJECTED:
         found[name] = ("not supported", name in _SWITCHES)
     for name, other in _SYNONYMS.items():
         found[name] = (f"the same as --{other}", False)
@@ -179,7 +179,7 @@ def read(
     for name, value in values.items():
         if name in IGNORED:
             notes.append(f"--{name} has no effect: {IGNORED[name]}")
-        elif name in REFUSED and value != REFUSED[name]:
+        elif name in REJECTED and value != REJECTED[name]:
             raise UsageError(f"--{name}: not supported by this etcd; {_BINARY}")
     return _Reader(values, notes).options()
 

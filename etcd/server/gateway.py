@@ -167,10 +167,10 @@ class _Call:
             self._wake.set()
 
     def send_durable(self, payload: bytes) -> None:
-        self._member.answer(self, 0, payload, final=False)
+        self._member.respond(self, 0, payload, final=False)
 
-    def answer(self, payload: bytes) -> None:
-        self._member.answer(self, 0, payload)
+    def respond(self, payload: bytes) -> None:
+        self._member.respond(self, 0, payload)
 
     def writable(self) -> bool:
         return self._backlog < MAX_BACKLOG_BYTES
@@ -331,7 +331,7 @@ class Gateway:
         try:
             if unary is not None:
                 call.authorize(name, message)
-                call.answer(unary.call(message).SerializeToString())
+                call.respond(unary.call(message).SerializeToString())
             else:
                 stream = self._open(name, call, credentials)
                 stream.on_message(message.SerializeToString())

@@ -83,11 +83,11 @@ class Stream:
 
     def send_durable(self, payload: bytes) -> None:
         connection = self._connection
-        connection.member.answer(connection, self._id, payload, final=False)
+        connection.member.respond(connection, self._id, payload, final=False)
 
-    def answer(self, payload: bytes) -> None:
+    def respond(self, payload: bytes) -> None:
         connection = self._connection
-        connection.member.answer(connection, self._id, payload)
+        connection.member.respond(connection, self._id, payload)
         connection.flush_later()
 
     def writable(self) -> bool:

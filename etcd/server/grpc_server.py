@@ -271,7 +271,7 @@ class GrpcServerConnection(asyncio.Protocol):
             return
         try:
             if isinstance(call, Route):
-                message = grpc.whole_message(event.data) if event.end_stream else None
+                message = grpc.single_message(event.data) if event.end_stream else None
                 if message is not None:
                     self._call_unary(stream_id, call, message)
                     return
@@ -333,7 +333,7 @@ class GrpcServerConnection(asyncio.Protocol):
             payload = method.call(request).SerializeToString()
         self._remove_call(stream_id)
         route.counts.ok += 1
-        self.member.answer(self, stream_id, payload)
+        self.member.respond(self, stream_id, payload)
 
     def _cancel(self, stream_id: int) -> None:
         """Handle a call cancelled by the client."""

@@ -127,7 +127,7 @@ def _hash_kv(member: Member, reply: Reply, request: Message) -> Slices:
     header = engine.header()
     value, compacted = yield from engine.store.hash_kv(request.revision)
     response = pb.HashKVResponse(header=header, hash=value, compact_revision=compacted)
-    reply.answer(response.SerializeToString())
+    reply.respond(response.SerializeToString())
 
 
 def _hash(member: Member, reply: Reply, request: Message) -> Slices:
@@ -139,7 +139,7 @@ def _hash(member: Member, reply: Reply, request: Message) -> Slices:
         crc = crc32c(b"%d_%d" % (main, sub) + kv_message(kv).SerializeToString(), crc)
         if count % HASH_SLICE_ROWS == 0:
             yield None
-    reply.answer(pb.HashResponse(header=header, hash=crc).SerializeToString())
+    reply.respond(pb.HashResponse(header=header, hash=crc).SerializeToString())
 
 
 def _compact(member: Member, reply: Reply, request: Message) -> Slices:
@@ -150,7 +150,7 @@ def _compact(member: Member, reply: Reply, request: Message) -> Slices:
     member.schedule_flush()
     while request.physical and member.engine.store.compacting:
         yield WAIT
-    reply.answer(payload)
+    reply.respond(payload)
 
 
 _MAINTENANCE = "/etcdserverpb.Maintenance/"

@@ -1,8 +1,8 @@
 """The running member: engine, watch hub and storage.
 
-A request is applied at once, in memory.  At the end of the event loop's iteration the changes of
-all its requests are written and synced together.  Only then their responses, those of reads that
-may have seen the changes, and the watch events are sent.
+Requests are applied in memory immediately.  At the end of each event loop iteration their changes
+are written and synced together.  Only then does the member send their responses, the responses of
+reads that may have seen the changes, and the watch events.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ class _Compaction:
             if loop.time() >= slice_end_s:
                 return True
         member.end_work(self)
-        member.give_room_back()
+        member.reclaim_space()
         return False
 
 
@@ -169,7 +169,7 @@ class Member:
 
     # Responses -----------------------------------------------------------------------------
 
-    def answer(self, caller: Caller, call_id: int, payload: bytes, *, final: bool = True) -> None:
+    def respond(self, caller: Caller, call_id: int, payload: bytes, *, final: bool = True) -> None:
         """Send a response as soon as all changes it may depend on are durable."""
         if self.failure.done():
             # The disk failed: the state in memory may never become durable.
@@ -232,7 +232,7 @@ class Member:
         for caller in to_flush:
             caller.flush()
 
-    def give_room_back(self) -> None:
+    def reclaim_space(self) -> None:
         """A compaction has ended: free the memory of the history, and the log that has it."""
         trim()
         if (storage := self.storage) is None:

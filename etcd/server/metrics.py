@@ -198,10 +198,13 @@ class _EtcdCollector(Collector):
 
     def _grpc(self) -> Iterator[Metric]:
         traffic = self._services.traffic
-        for way, count in (("received", traffic.received_bytes), ("sent", traffic.sent_bytes)):
+        for direction, count in (
+            ("received", traffic.received_bytes),
+            ("sent", traffic.sent_bytes),
+        ):
             yield CounterMetricFamily(
-                f"etcd_network_client_grpc_{way}_bytes",
-                f"Bytes of gRPC messages {way}.",
+                f"etcd_network_client_grpc_{direction}_bytes",
+                f"Bytes of gRPC messages {direction}.",
                 value=count,
             )
         labels = ["grpc_type", "grpc_service", "grpc_method"]

@@ -76,31 +76,31 @@ class RecipeCall:
         while not isinstance(effect, recipes.Watch | recipes.NextBatch | recipes.Emit):
             effect = run.send(self._execute(effect))
 
-    def _resume(self, answer: object) -> None:
+    def _resume(self, result: object) -> None:
         """Continue the recipe until it waits or ends."""
         run = self._run
         assert run is not None, "a recipe that runs was begun"
         try:
             while True:
-                match run.send(answer):
+                match run.send(result):
                     case recipes.Emit(response):
                         self._reply.send_durable(response.SerializeToString())
-                        answer = None
+                        result = None
                     case recipes.Watch(request):
                         self._begin_watch(request)
                         if self._wait():
                             return
-                        answer = self._batches.popleft()
+                        result = self._batches.popleft()
                     case recipes.NextBatch():
                         if self._wait():
                             return
-                        answer = self._batches.popleft()
+                        result = self._batches.popleft()
                     case request:
-                        answer = self._execute(request)
+                        result = self._execute(request)
         except StopIteration as end:
             self._run = None
             self._end_watch()
-            self._reply.answer(end.value.SerializeToString())
+            self._reply.respond(end.value.SerializeToString())
         except EtcdError as error:
             self._run = None
             self._end_watch()

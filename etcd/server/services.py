@@ -1,7 +1,7 @@
 """The gRPC services: the handler of each method.
 
 Unary methods are plain functions from a request message to a response message.  They run
-synchronously, and ``Member.answer`` sends the response when the changes are durable.  A new method
+synchronously, and ``Member.respond`` sends the response when the changes are durable.  A new method
 needs its entry in the .proto file, a row in ``Services.unary`` or ``STREAMS``, and a path in
 ``gateway.ROUTES``.
 """

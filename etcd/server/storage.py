@@ -69,10 +69,10 @@ def _write_all(fd: int, data: bytes, at: int) -> None:
 
 def _write_zeros(fd: int, at: int, size: int) -> None:
     """Write zeros up to ``at + size`` and the end of its page."""
-    piece = len(ZERO_PAGE)
-    if at % piece:
-        _write_all(fd, ZERO_PAGE[at % piece :], at)
-    for start in range(-(-at // piece) * piece, at + size, piece):
+    chunk = len(ZERO_PAGE)
+    if at % chunk:
+        _write_all(fd, ZERO_PAGE[at % chunk :], at)
+    for start in range(-(-at // chunk) * chunk, at + size, chunk):
         _write_all(fd, ZERO_PAGE, start)
 
 
@@ -305,9 +305,9 @@ class Storage:
 
     def _erase(self, size: int) -> None:
         """Overwrite a partly written frame, so that the next start doesn't report damage."""
-        room = max(0, min(size, self._preallocated_end - self._offset))
+        available = max(0, min(size, self._preallocated_end - self._offset))
         with contextlib.suppress(OSError):
-            _write_all(self._fd, bytes(room), self._offset)
+            _write_all(self._fd, bytes(available), self._offset)
 
     def _sync_file(self, fd: int) -> None:
         if not self._sync:

@@ -1,4 +1,4 @@
-"""Calls that are not answered at once: watch, lease keepalive, health watch, and others."""
+"""Streaming and deferred calls: watch, lease keepalive, health watch and others."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Reply(Protocol):
     def send_durable(self, payload: bytes) -> None:
         """Send one response message when all pending changes are durable."""
 
-    def answer(self, payload: bytes) -> None:
+    def respond(self, payload: bytes) -> None:
         """Send the response of a unary call when all pending changes are durable, and end it."""
 
     def writable(self) -> bool:

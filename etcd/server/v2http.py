@@ -68,7 +68,7 @@ class _LongPoll:
         self.over = False
 
     def on_event(self) -> None:
-        self._member.answer(self, 0, b"", final=False)
+        self._member.respond(self, 0, b"", final=False)
 
     def on_cleared(self) -> None:
         self.over = True
@@ -122,9 +122,9 @@ class V2Handler:
             case ["machines"]:
                 return self._allow(request, ("GET", "HEAD")) or self._machines()
             case ["members", *rest]:
-                refused = self._allow(request, ("GET", "POST", "DELETE", "PUT"))
-                response = refused or await self._members(request, "/".join(rest))
-                if refused is None:
+                rejection = self._allow(request, ("GET", "POST", "DELETE", "PUT"))
+                response = rejection or await self._members(request, "/".join(rest))
+                if rejection is None:
                     response.headers["X-Etcd-Cluster-Id"] = self._cluster_id()
                 return response
             case ["stats", "self"]:
@@ -175,9 +175,9 @@ class V2Handler:
     async def _serve_keys(
         self, request: web.BaseRequest, path: str, query: bytes
     ) -> web.StreamResponse:
-        refused = self._allow(request, METHODS)
-        if refused is not None:
-            return refused
+        rejection = self._allow(request, METHODS)
+        if rejection is not None:
+            return rejection
         try:
             sources = [query]
             if request.method in ("PUT", "POST"):
@@ -209,9 +209,9 @@ class V2Handler:
         return keys.store.index, 200, body
 
     async def _wait_until_durable(self) -> None:
-        answer = _DurableWait(self._member.loop)
-        self._member.answer(answer, 0, b"")
-        await answer.done
+        wait = _DurableWait(self._member.loop)
+        self._member.respond(wait, 0, b"")
+        await wait.done
 
     def _key_headers(self, index: int) -> dict[str, str]:
         engine = self._member.engine
@@ -305,9 +305,9 @@ class V2Handler:
             if name != self._member_id():
                 return self._json({"message": f"No such member: {name}"}, status=404)
         if request.method != "DELETE":
-            refused = await self._check_json(request)
-            if refused is not None:
-                return refused
+            rejection = await self._check_json(request)
+            if rejection is not None:
+                return rejection
         if request.method == "PUT":
             # A single member's peer URLs have no effect.
             return web.Response(status=204)

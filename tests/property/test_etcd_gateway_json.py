@@ -49,7 +49,7 @@ def test_what_python_writes_is_read(value: object, space: str, escaped: bool) ->
     span = Scanner(data).value()
     assert span is not None
     assert _plainly(gojson.tree(data[slice(*span)])) == value
-    assert _plainly(gojson.whole(data)) == value
+    assert _plainly(gojson.parse_document(data)) == value
 
 
 @given(_plain, st.integers(0, 60))
@@ -68,7 +68,7 @@ def test_a_beginning_is_unfinished_and_never_refused(value: object, cut: int) ->
 def test_any_bytes_are_read_or_refused_in_gos_words(data: bytes) -> None:
     refusal = ""
     try:
-        gateway_json.fill(pb.TxnRequest(), gojson.whole(data))
+        gateway_json.fill(pb.TxnRequest(), gojson.parse_document(data))
     except GoJsonError as error:
         refusal = str(error)
     words = ("invalid ", "unexpected end", "json: cannot ", "exceeded max", "illegal ", "unknown ")
@@ -114,7 +114,7 @@ def test_fields_of_the_wrong_kind_are_refused_in_gos_words(
     request, value = case
     message = request()
     with contextlib.suppress(GoJsonError):
-        gateway_json.fill(message, gojson.whole(json.dumps(value).encode()))
+        gateway_json.fill(message, gojson.parse_document(json.dumps(value).encode()))
     message.SerializeToString()
 
 
@@ -153,7 +153,7 @@ def test_a_message_goes_out_and_in_again(message: pb.TxnRequest, camel: bool) ->
     else:
         text = gateway_json.message_text(message)
     again = pb.TxnRequest()
-    gateway_json.fill(again, gojson.whole(text.encode()))
+    gateway_json.fill(again, gojson.parse_document(text.encode()))
     assert again == message
 
 

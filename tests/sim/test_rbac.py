@@ -103,13 +103,13 @@ spec: {podSelector: {matchLabels: {app: web}}, ingress: [{ports: [{port: 80}]}]}
 def refused(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What users were refused."""
     found: list[str] = []
-    make = gate.refusal
+    make = gate.forbidden_error
 
     def noting(user: UserInfo, asked: Attributes, reason: str = "") -> StatusError:
         found.append(f"{user.name}: {asked.what} {asked.name}")
         return make(user, asked, reason)
 
-    monkeypatch.setattr(gate, "refusal", noting)
+    monkeypatch.setattr(gate, "forbidden_error", noting)
     return found
 
 

@@ -1,6 +1,6 @@
-"""Admission: what is asked before a request changes objects.
+"""Admission control: webhooks, policies and Pod Security Standards.
 
-``core/`` decides, ``control.py`` asks in upstream's order, ``webhooks.py`` and ``calls.py`` call
-webhooks.  The plug-ins that look at other objects only (LimitRanger, ServiceAccount …) are parts of
-the kinds and of ``quotas.py``.
+``control.py`` runs them in upstream's order, and ``core/`` has the pure logic.  Plug-ins that only
+read other objects (ServiceAccount, LimitRanger) are in the kinds' strategies and in
+``registry/quotas.py``.
 """

@@ -1,7 +1,7 @@
 """HTTPS requests to webhooks: to a Service over the emulated network, or to a URL.
 
-The API server has no address in the emulated network, so a node's kubelet sends what is meant for
-there (agents/kubelet/api/http_proxy.py); it checks the certificate, too.
+The API server has no address in the emulated network, so a kubelet forwards requests to Services
+and verifies the certificate (agents/kubelet/api/http_proxy.py).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 # Bytes of an answer, which may patch the largest object.
-MAX_ANSWER_BYTES: Final = 6 * 1024 * 1024
+MAX_RESPONSE_BYTES: Final = 6 * 1024 * 1024
 # Characters of the CA bundle in one header.
 _HEADER_CHARS: Final = 4096
 
@@ -64,9 +64,9 @@ class WebhookCalls:
         try:
             async with asyncio.timeout(timeout_s):
                 if service is None:
-                    status, answer = await self._post_url(url, body, authorities)
+                    status, response = await self._post_url(url, body, authorities)
                 else:
-                    status, answer = await self._post_service(service, url, body, authorities)
+                    status, response = await self._post_service(service, url, body, authorities)
         except TimeoutError:
             raise CallError(
                 f'failed to call webhook: Post "{url}": context deadline exceeded'
@@ -74,8 +74,8 @@ class WebhookCalls:
         except _UnreachableError as error:
             raise CallError(f'failed to call webhook: Post "{url}": {error}') from None
         if status >= 400:
-            raise CallError(f"failed to call webhook: {_refusal(status, answer)}")
-        return answer
+            raise CallError(f"failed to call webhook: {_error_text(status, response)}")
+        return response
 
     async def _post_url(self, url: str, body: bytes, authorities: bytes) -> tuple[int, bytes]:
         parts = urlsplit(url)
@@ -91,8 +91,8 @@ class WebhookCalls:
             context = trusting(authorities)
             async with self._session.post(
                 url, data=body, ssl=context, headers=_HEADERS, allow_redirects=False
-            ) as answer:
-                return answer.status, await _whole(answer)
+            ) as response:
+                return response.status, await _read_body(response)
         except (aiohttp.ClientError, ssl.SSLError, OSError) as error:
             if isinstance(error, TimeoutError):
                 raise
@@ -126,12 +126,12 @@ class WebhookCalls:
         try:
             async with self._nodes.session.post(
                 url, data=body, headers=[*_HEADERS.items(), *headers], allow_redirects=False
-            ) as answer:
-                text = await _whole(answer)
-                if answer.headers.get(httpproxy.UNREACHED):
+            ) as response:
+                text = await _read_body(response)
+                if response.headers.get(httpproxy.UNREACHED):
                     cause = text.decode("utf-8", "replace")
                     raise _UnreachableError(cause.removeprefix("error trying to reach service: "))
-                return answer.status, text
+                return response.status, text
         except (aiohttp.ClientError, OSError) as error:
             if isinstance(error, TimeoutError):
                 raise
@@ -148,19 +148,19 @@ class _UnreachableError(Exception):
 def _checks(authorities: bytes, server_name: str) -> list[tuple[str, str]]:
     """What a kubelet needs to check the webhook's certificate."""
     text = base64.b64encode(authorities).decode()
-    pieces = [text[i : i + _HEADER_CHARS] for i in range(0, len(text), _HEADER_CHARS)]
+    chunks = [text[i : i + _HEADER_CHARS] for i in range(0, len(text), _HEADER_CHARS)]
     return [
         (httpproxy.SERVER_NAME, server_name),
-        *((httpproxy.AUTHORITIES, piece) for piece in pieces or ("",)),
+        *((httpproxy.AUTHORITIES, chunk) for chunk in chunks or ("",)),
     ]
 
 
-async def _whole(answer: aiohttp.ClientResponse) -> bytes:
+async def _read_body(response: aiohttp.ClientResponse) -> bytes:
     found = b""
-    async for piece in answer.content.iter_any():
-        found += piece
-        if len(found) > MAX_ANSWER_BYTES:
-            raise _UnreachableError(f"the response exceeds {MAX_ANSWER_BYTES} bytes")
+    async for chunk in response.content.iter_any():
+        found += chunk
+        if len(found) > MAX_RESPONSE_BYTES:
+            raise _UnreachableError(f"the response exceeds {MAX_RESPONSE_BYTES} bytes")
     return found
 
 
@@ -173,11 +173,11 @@ def _cause(error: Exception, address: str) -> str:
     return str(inner) or type(inner).__name__
 
 
-def _refusal(status: int, answer: bytes) -> str:
+def _error_text(status: int, response: bytes) -> str:
     """As client-go words an answer that is not a success."""
     if status == 404:
         return "the server could not find the requested resource"
-    text = answer.decode("utf-8", "replace").strip().replace('"', '\\"') or "unknown"
+    text = response.decode("utf-8", "replace").strip().replace('"', '\\"') or "unknown"
     if status >= 500:
         return f'an error on the server ("{text}") has prevented the request from succeeding'
     return f"the server rejected our request for an unknown reason ({status})"

@@ -1,6 +1,6 @@
-"""Admission of changes in upstream's order: first whoever changes objects, then who may refuse.
+"""Runs admission in upstream's order: the mutating phase, then the validating phase.
 
-Most clusters have none of these, so ``concerns`` says at once whether there is anything to ask.
+Most clusters configure no admission, so ``concerns`` is a cheap test that lets callers skip it.
 """
 
 from __future__ import annotations
@@ -129,7 +129,7 @@ class AdmissionControl:
             self._bound = Policies(self._stored, self._registry, self)
         return self._bound
 
-    async def ask(
+    async def admit_subresource(
         self, call: Call, operation: str, obj: Obj, old: Obj | None = None
     ) -> RequestInfo:
         """Ask about a request to a subresource with a kind of its own, and change it in place."""
@@ -157,7 +157,7 @@ class AdmissionControl:
     async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Obj:
         """The new object as it will be stored; StatusError if somebody refuses it.
 
-        One that ``is_changed`` comes from ``mend``.
+        One that ``is_changed`` comes from ``mutate_invalid``.
         """
         assert request.obj is not None, "there is an object to create"
         obj = None if is_changed else await self._changed(request)
@@ -165,7 +165,7 @@ class AdmissionControl:
         await self.validate(request._replace(obj=obj))
         return obj
 
-    async def mend(self, request: AdmissionRequest, error: errors.StatusError) -> Obj:
+    async def mutate_invalid(self, request: AdmissionRequest, error: errors.StatusError) -> Obj:
         """An invalid new object as policies and webhooks complete it; ``error`` if they do not."""
         obj = await self._changed(request)
         if obj is None:
@@ -240,7 +240,7 @@ class AdmissionControl:
             return
         if request.operation in ("CREATE", "UPDATE") and request.obj is not None:
             self._secure(request)
-        if self._has(BINDINGS) and self._policies.may_refuse(request):
+        if self._has(BINDINGS) and self._policies.may_deny(request):
             await self._workers.run(partial(self._policies.validate, request))
         if self._has(VALIDATING):
             await self._webhooks.validate(self._stored(VALIDATING), request)
@@ -302,15 +302,15 @@ class AdmissionControl:
             authorizer,
         )
 
-        def decide(question: Question, verb: str) -> Decision:
+        def decide(query: Question, verb: str) -> Decision:
             if self._authorize is None:
                 return Decision(True)
             user = request.request_info.user
-            if question.user:
-                user = type(user)(question.user, _account_groups(question.user))
-            request_info = {**question._asdict(), "verb": verb}
-            del request_info["user"]
-            return Decision(*self._authorize(user, request_info))
+            if query.user:
+                user = type(user)(query.user, _account_groups(query.user))
+            wanted = {**query._asdict(), "verb": verb}
+            del wanted["user"]
+            return Decision(*self._authorize(user, wanted))
 
         resource = request.resource
         about = Question(

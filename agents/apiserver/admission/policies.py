@@ -1,4 +1,4 @@
-"""Asks the policies that are bound to a request: first those that change it, later all others.
+"""Evaluates the mutating and validating policies that are bound to a request.
 
 Source: k8s.io/apiserver/pkg/admission/plugin/policy/{generic,mutating,validating}.
 """
@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.apiserver.admission.core.mutations import MutationError, mutated
 from podwire.agents.apiserver.admission.core.policies import (
     ConditionError,
-    Refusal,
+    Denial,
     conditions_fit,
+    denied_error,
     refusals,
-    refused,
 )
 from podwire.agents.apiserver.admission.core.request import selectors_fit, version_meant
 from podwire.emulator.kube.apimachinery.cel.program import Budget
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
-    from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
+    from podwire.agents.apiserver.admission.core.request import AdmissionContext, AdmissionRequest
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
@@ -55,17 +55,17 @@ class Policies:
     """Those of both kinds."""
 
     def __init__(
-        self, stored: Callable[[str], list[Obj]], registry: Registry, surroundings: Surroundings
+        self, stored: Callable[[str], list[Obj]], registry: Registry, context: AdmissionContext
     ) -> None:
         """``stored`` has all objects of a directory."""
         self._stored = stored
         self._registry = registry
-        self._around = surroundings
+        self._context = context
 
     def _bound(self, directories: tuple[str, str], request: AdmissionRequest) -> Iterator[_Bound]:
         """By the names of policies, then of their bindings."""
         policies = {name_of(each): each for each in self._stored(directories[0])}
-        versions = self._around.versions(request)
+        versions = self._context.versions(request)
         by_name = sorted(
             self._stored(directories[1]), key=lambda each: (_policy_name(each), name_of(each))
         )
@@ -82,7 +82,7 @@ class Policies:
     def _meant(self, match: Obj, request: AdmissionRequest, versions: list[str]) -> str:
         """The version that a policy or binding names for the request, "" if it is not meant."""
         policy = str(match.get("matchPolicy") or "")
-        if not selectors_fit(match, request, self._around.namespace(request)):
+        if not selectors_fit(match, request, self._context.namespace(request)):
             return ""
         if version_meant(items(match, "excludeResourceRules"), request, versions, policy):
             return ""
@@ -135,7 +135,7 @@ class Policies:
 
     # Policies that judge
 
-    def may_refuse(self, request: AdmissionRequest) -> bool:
+    def may_deny(self, request: AdmissionRequest) -> bool:
         """Whether a policy judges the request; no expression is run to tell."""
         return any(self._bound(_VALIDATING, request))
 
@@ -143,26 +143,26 @@ class Policies:
         """StatusError if a policy refuses the request."""
         denied: list[StatusError] = []
         for policy, binding, version in self._bound(_VALIDATING, request):
-            found: list[Refusal] = []
+            found: list[Denial] = []
             try:
                 kind = self._parameter_kind(policy)
                 for parameters in self._parameters(kind, binding, request.namespace):
-                    names = {**self._around.names(request, version, ""), "params": parameters}
+                    names = {**self._context.names(request, version, ""), "params": parameters}
                     found += refusals(policy, names)
             except ConfigurationError as error:
                 # Whatever the binding does about what a policy finds.
                 if dig(policy, "spec", "failurePolicy") != "Ignore":
                     by = name_of(binding) if error.is_binding else ""
-                    denied.append(refused(request, name_of(policy), by, Refusal(str(error))))
+                    denied.append(denied_error(request, name_of(policy), by, Denial(str(error))))
             actions = items(binding, "spec", "validationActions")
-            for refusal in found:
+            for denial in found:
                 if "Warn" in actions:
                     request.request_info.warnings.append(
                         f"Validation failed for ValidatingAdmissionPolicy '{name_of(policy)}' with "
-                        f"binding '{name_of(binding)}': {refusal.message}"
+                        f"binding '{name_of(binding)}': {denial.message}"
                     )
                 if "Deny" in actions:
-                    denied.append(refused(request, name_of(policy), name_of(binding), refusal))
+                    denied.append(denied_error(request, name_of(policy), name_of(binding), denial))
         if denied:
             raise denied[0]
 
@@ -211,7 +211,7 @@ class Policies:
     ) -> tuple[AdmissionRequest, list[str]]:
         """Apply the mutations of a policy with one object of parameters; what failed is told."""
         policy, binding, version = bound
-        names = {**self._around.names(request, version, ""), "params": parameters}
+        names = {**self._context.names(request, version, ""), "params": parameters}
         try:
             if not conditions_fit(items(policy, "spec", "matchConditions"), names):
                 return request, []
@@ -224,7 +224,7 @@ class Policies:
         budget, has_applied = Budget(), False
         for mutation in items(policy, "spec", "mutations"):
             obj = names["object"]
-            resource, types = self._around.types(request, obj)
+            resource, types = self._context.types(request, obj)
             try:
                 new = mutated(policy, mutation, names, budget, types)
             except MutationError as error:
@@ -235,12 +235,12 @@ class Policies:
                 resource.strategy.set_defaults(new)
             names["object"] = new
         if has_applied:
-            new = self._around.restored(request, names["object"], version)
+            new = self._context.restored(request, names["object"], version)
             if new != request.obj:
                 round_.note_change()
             request = request._replace(obj=new)
         if dig(policy, "spec", "reinvocationPolicy") == "IfNeeded":
-            round_.note_asked(key)
+            round_.mark_invoked(key)
         return request, errors
 
 

@@ -1,4 +1,4 @@
-"""Asks mutating and validating webhooks.
+"""Calls mutating and validating webhooks.
 
 Source: k8s.io/apiserver/pkg/admission/plugin/webhook/{generic,mutating,validating}.
 """
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
-    from podwire.agents.apiserver.admission.core.request import AdmissionRequest, Surroundings
+    from podwire.agents.apiserver.admission.core.request import AdmissionContext, AdmissionRequest
     from podwire.agents.apiserver.storage.worker_pool import WorkerPool
     from podwire.emulator.kube.apimachinery.objects import Obj
 
@@ -47,23 +47,23 @@ class Webhooks:
     def __init__(
         self,
         caller: Caller,
-        surroundings: Surroundings,
+        context: AdmissionContext,
         rng: random.Random,
         log: logging.Logger,
         workers: WorkerPool,
     ) -> None:
         self._caller = caller
-        self._around = surroundings
+        self._context = context
         self._rng = rng
         self._log = log
         self._workers = workers
 
     async def _concerned(self, hook: Obj, request: AdmissionRequest) -> _Call | None:
         """Whether to ask a webhook; StatusError if that cannot be told."""
-        versions = self._around.versions(request)
+        versions = self._context.versions(request)
         policy = str(hook.get("matchPolicy") or "")
         version = version_meant(items(hook, "rules"), request, versions, policy)
-        if not version or not selectors_fit(hook, request, self._around.namespace(request)):
+        if not version or not selectors_fit(hook, request, self._context.namespace(request)):
             return None
         if conditions := items(hook, "matchConditions"):
             from podwire.agents.apiserver.admission.core.policies import (
@@ -71,7 +71,7 @@ class Webhooks:
                 conditions_fit,
             )
 
-            names = self._around.names(request, version, "")
+            names = self._context.names(request, version, "")
             try:
                 if not await self._workers.run(lambda: conditions_fit(conditions, names)):
                     return None
@@ -82,32 +82,32 @@ class Webhooks:
                 raise forbidden(resource.plural, resource.group, request.name, str(error)) from None
         return _Call(hook, version)
 
-    async def _ask(
+    async def _invoke(
         self, call: _Call, request: AdmissionRequest, *, mutates: bool
-    ) -> review.Answer | None:
+    ) -> review.Response | None:
         """The answer of a webhook; None if it has failed and may; StatusError if it refuses."""
         hook, name = call.hook, str(call.hook["name"])
         if request.request_info.dry_run and hook.get("sideEffects") not in ("None", "NoneOnDryRun"):
             raise review.no_dry_run(name)
         shown = request._replace(
-            obj=self._around.converted(request, request.obj, call.version),
-            old=self._around.converted(request, request.old, call.version),
+            obj=self._context.converted(request, request.obj, call.version),
+            old=self._context.converted(request, request.old, call.version),
         )
         try:
             sent = review.review(shown, hook, call.version, new_uid(self._rng))
             timeout_s = int(hook.get("timeoutSeconds") or 10)
             data = await self._caller.post(hook["clientConfig"], dump_json(sent), timeout_s)
-            answer = review.read_answer(data, sent, mutates=mutates)
-        except (CallError, review.InvalidAnswerError) as error:
+            result = review.read_response(data, sent, mutates=mutates)
+        except (CallError, review.InvalidResponseError) as error:
             text = f'failed calling webhook "{name}": {error}'
             if hook.get("failurePolicy") == "Ignore":
                 self._log.warning("%s; its failurePolicy is Ignore", text)
                 return None
             raise internal(text) from None
-        request.request_info.warnings.extend(answer.warnings)
-        if not answer.allowed:
-            raise review.denied(name, answer.result)
-        return answer
+        request.request_info.warnings.extend(result.warnings)
+        if not result.allowed:
+            raise review.denied(name, result.result)
+        return result
 
     async def mutate(
         self, configurations: Iterable[Obj], request: AdmissionRequest, round_: Reinvocation
@@ -121,7 +121,7 @@ class Webhooks:
             if changed:
                 round_.note_change()
             if hook.get("reinvocationPolicy") == "IfNeeded":
-                round_.note_asked(key)
+                round_.mark_invoked(key)
         round_.end(request.obj)
         return request
 
@@ -129,34 +129,32 @@ class Webhooks:
         self, hook: Obj, request: AdmissionRequest
     ) -> tuple[AdmissionRequest, bool]:
         call = await self._concerned(hook, request)
-        answer = None if call is None else await self._ask(call, request, mutates=True)
-        if call is None or answer is None or not answer.patch:
+        result = None if call is None else await self._invoke(call, request, mutates=True)
+        if call is None or result is None or not result.patch:
             return request, False
         if request.obj is None:
             raise internal(
                 f'admission webhook "{hook["name"]}" attempted to modify the object, which is not '
                 "supported for this operation"
             )
-        seen = self._around.converted(request, request.obj, call.version)
+        seen = self._context.converted(request, request.obj, call.version)
         assert seen is not None
         try:
-            patched = json_patch(answer.patch, seen)
+            patched = json_patch(result.patch, seen)
         except StatusError as error:
             raise internal(str(error.__cause__ or error)) from None
-        self._around.types(request, seen)[1].read(patched, knows_all=False)
-        new = self._around.restored(request, patched, call.version)
+        self._context.types(request, seen)[1].read(patched, knows_all=False)
+        new = self._context.restored(request, patched, call.version)
         return request._replace(obj=new), new != request.obj
 
     async def validate(self, configurations: Iterable[Obj], request: AdmissionRequest) -> None:
         """Ask all validating webhooks at once; StatusError if one refuses."""
         calls = [await self._concerned(hook, request) for _, hook in _hooks(configurations)]
-        request_info = [
-            self._ask(call, request, mutates=False) for call in calls if call is not None
-        ]
-        answers: list[Any] = await asyncio.gather(*request_info, return_exceptions=True)
-        for answer in answers:
-            if isinstance(answer, BaseException):
-                raise answer
+        pending = [self._invoke(call, request, mutates=False) for call in calls if call is not None]
+        results: list[Any] = await asyncio.gather(*pending, return_exceptions=True)
+        for result in results:
+            if isinstance(result, BaseException):
+                raise result
 
 
 def _hooks(configurations: Iterable[Obj]) -> list[tuple[tuple[str, str], Obj]]:

@@ -1,1 +1,1 @@
-"""Groups that other servers serve: kube-aggregator's part of the API server."""
+"""The aggregation layer: proxies API groups to extension servers, like kube-aggregator."""

@@ -1,7 +1,7 @@
 """Connections from the API server to Services of the cluster.
 
-The API server has no address in the emulated network, so the kubelet of an endpoint's node connects
-to it (agents/kubelet/api/tunnel.py), and carries what the two say to each other.
+The API server has no address in the emulated network, so it tunnels through the kubelet of the
+endpoint's node (agents/kubelet/api/tunnel.py).
 """
 
 from __future__ import annotations
@@ -83,22 +83,22 @@ class ServiceNetwork:
     async def _tunnel(self, kubelet: str, path: str) -> asyncio.Transport:
         """Have a kubelet connect, and give the connection to it, which carries the bytes."""
         parts = urlsplit(kubelet)
-        transport, answer = await self.loop.create_connection(
-            _Answer, parts.hostname or "", parts.port or HTTPS_PORT, ssl=self._nodes.tls
+        transport, response = await self.loop.create_connection(
+            _ResponseReader, parts.hostname or "", parts.port or HTTPS_PORT, ssl=self._nodes.tls
         )
         try:
             transport.write(
                 f"GET {path} HTTP/1.1\r\nHost: {parts.netloc}\r\nConnection: Upgrade\r\n"
                 f"Upgrade: tcp\r\nAuthorization: {self._nodes.authorization}\r\n\r\n".encode()
             )
-            await answer.complete
+            await response.complete
         except BaseException:
             transport.abort()
             raise
         return transport
 
 
-class _Answer(asyncio.Protocol):
+class _ResponseReader(asyncio.Protocol):
     """Waits until a kubelet says that the tunnel is open."""
 
     def __init__(self) -> None:

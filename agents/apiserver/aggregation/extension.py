@@ -1,4 +1,4 @@
-"""Requests to extension servers, in the name of the API server's clients."""
+"""Sends requests to extension servers on behalf of the API server's clients."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from yarl import URL
 from podwire.agents.apiserver.aggregation.core.identity import passed_on, user_headers
 from podwire.agents.apiserver.aggregation.dialing import ServiceNetwork, host_of
 from podwire.agents.apiserver.config import UserInfo
-from podwire.agents.apiserver.protocol.streaming import refuse_foreign_page
+from podwire.agents.apiserver.protocol.streaming import reject_foreign_origin
 from podwire.agents.apiserver.proxy import httpproxy
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
@@ -45,7 +45,7 @@ MAX_HEAD_BYTES: Final = 64 * 1024
 FAILURES: Final = (aiohttp.ClientError, ssl.SSLError, OSError, ValueError, PodwireError)
 
 
-class RefusedError(Exception):
+class BadStatusError(Exception):
     """An answer that is not a success."""
 
     def __init__(self, status: int) -> None:
@@ -99,13 +99,13 @@ class Extensions:
                 headers=headers,
                 ssl=self._context(spec),
                 allow_redirects=False,
-            ) as answer,
+            ) as response,
         ):
-            if not 200 <= answer.status < 300:
-                raise RefusedError(answer.status)
+            if not 200 <= response.status < 300:
+                raise BadStatusError(response.status)
             found = bytearray()
-            async for piece in answer.content.iter_any():
-                found += piece
+            async for chunk in response.content.iter_any():
+                found += chunk
                 if len(found) > MAX_DOCUMENT_BYTES:
                     raise ValueError(f"the response exceeds {MAX_DOCUMENT_BYTES} bytes")
             return bytes(found)
@@ -122,7 +122,7 @@ class Extensions:
             if request.path.strip("/").count("/") == 2:
                 options["timeout"] = aiohttp.ClientTimeout(total=DISCOVERY_TIMEOUT_S)
             url = URL(_base(spec) + request.raw_path, encoded=True)
-            return await httpproxy.pass_on(request, self._client(), url, headers, **options)
+            return await httpproxy.forward(request, self._client(), url, headers, **options)
         except (httpproxy.BrokenOffError, StatusError):
             raise
         except FAILURES as error:
@@ -132,7 +132,7 @@ class Extensions:
         self, request: web.BaseRequest, headers: Sequence[tuple[str, str]], spec: Obj
     ) -> web.StreamResponse:
         """Let client and server speak another protocol than HTTP."""
-        refuse_foreign_page(request)
+        reject_foreign_origin(request)
         host, port = _place(spec)
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             reader, writer = await self._network.open_connection(host, port, self._context(spec))
@@ -166,7 +166,7 @@ def _base(spec: Obj) -> str:
     return f"https://{host}:{port}"
 
 
-def refusal(text: str) -> web.Response:
+def unavailable_response(text: str) -> web.Response:
     """What kube-aggregator answers instead of a server."""
     headers = {"X-Content-Type-Options": "nosniff"}
     return web.Response(status=503, text=f"{text}\n", headers=headers)

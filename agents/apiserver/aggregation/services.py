@@ -1,4 +1,4 @@
-"""Follows APIServices: which groups others serve, whether they can, and what is in these groups."""
+"""Tracks APIServices: their groups, availability and discovery documents."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from podwire.agents.apiserver.aggregation.core import availability, groups, sche
 from podwire.agents.apiserver.aggregation.core.documents import resources_in
 from podwire.agents.apiserver.aggregation.extension import (
     FAILURES,
+    BadStatusError,
     Extensions,
-    RefusedError,
     UnreachedError,
     cause_of,
-    refusal,
+    unavailable_response,
 )
 from podwire.agents.apiserver.aggregation.registration import needs_registration, register
 from podwire.agents.apiserver.config import GZIP
@@ -102,7 +102,7 @@ class Aggregation:
         self.generation = 0
         on_change = objects.cache.on_change
         on_change[APISERVICE.directory] = self.sync
-        on_change[SERVICE.directory] = on_change[ENDPOINTS.directory] = self._look_again
+        on_change[SERVICE.directory] = on_change[ENDPOINTS.directory] = self._recheck
 
     async def run(self) -> None:
         """Check them until cancelled."""
@@ -124,7 +124,7 @@ class Aggregation:
         """Who else serves a group and version; None if this server does, or nobody."""
         return self._remotes.get(f"{version}.{group}") if self._remotes else None
 
-    def whose(self, path: list[str]) -> Remote | None:
+    def owner_of(self, path: list[str]) -> Remote | None:
         """Who else answers requests to a path, which is split at its slashes."""
         if self._remotes and len(path) > 2 and path[0] == "apis":
             return self.find(path[1], path[2])
@@ -135,12 +135,12 @@ class Aggregation:
     ) -> web.StreamResponse:
         """Pass a request on to the server of its group."""
         if not remote.is_available:
-            return refusal("service unavailable")
+            return unavailable_response("service unavailable")
         try:
             return await self._extensions.serve(request, user, remote.spec)
         except UnreachedError as error:
             self._controller.queue.add(remote.served.name)
-            return refusal(str(error))
+            return unavailable_response(str(error))
 
     async def schemas(self) -> dict[str, bytes]:
         """The compressed OpenAPI v3 documents of those who have one, by ``apis/GROUP/VERSION``."""
@@ -158,7 +158,7 @@ class Aggregation:
             try:
                 text = await self._extensions.document(remote.spec, path)
                 document = schemas.only(schemas.read(text), remote.path)
-            except (RefusedError, *FAILURES) as error:
+            except (BadStatusError, *FAILURES) as error:
                 self._log.debug("%s: no %s: %s", remote.served.name, path, error)
                 continue
             found = zlib.compress(dump_json(document), 6, wbits=GZIP)
@@ -199,7 +199,7 @@ class Aggregation:
             elif is_served and not is_wanted:
                 self._registry.remove(kind)
 
-    def _look_again(self) -> None:
+    def _recheck(self) -> None:
         """Something has changed among Services or their endpoints."""
         for name, remote in self._remotes.items():
             if remote.seen != self._revisions(remote):
@@ -228,7 +228,7 @@ class Aggregation:
             endpoints = self._objects.peek(ENDPOINTS, *place)
             objection = availability.objection(service, remote.port, behind, endpoints)
             if objection is None:
-                found, again_s = await self._ask(remote, behind or {})
+                found, again_s = await self._probe(remote, behind or {})
             else:
                 found = objection
         try:
@@ -246,14 +246,14 @@ class Aggregation:
             return None
         return again_s
 
-    async def _ask(self, remote: Remote, service: Obj) -> tuple[Obj, float]:
+    async def _probe(self, remote: Remote, service: Obj) -> tuple[Obj, float]:
         """Have the server tell its resources: the condition, and when to ask again."""
         host = dig(service, "spec", "clusterIP") or dig(service, "spec", "externalName")
         url = f"https://{host}:{remote.port}{remote.path}"
         try:
             document = json.loads(await self._extensions.document(remote.spec, remote.path))
             resources = resources_in(document)
-        except RefusedError as error:
+        except BadStatusError as error:
             why = f"bad status from {url}: {error.status}"
         except FAILURES as error:
             why = f'Get "{url}": {cause_of(error)}'

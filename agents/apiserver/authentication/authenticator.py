@@ -74,8 +74,8 @@ class Authenticator:
         if user is None:
             return {"user": {}, "error": "[invalid bearer token, unknown token]"}
         status: Obj = {"authenticated": True, "user": user_object(user)}
-        if asked := items(obj, "spec", "audiences"):
-            status["audiences"] = asked
+        if requested := items(obj, "spec", "audiences"):
+            status["audiences"] = requested
         return status
 
     @staticmethod

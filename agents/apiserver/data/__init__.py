@@ -1,0 +1,1 @@
+"""Generated OpenAPI documents and type tables, and their generators."""

@@ -1,7 +1,7 @@
-"""Many writes of a kubelet in one request; ``kube/client/batches.py`` sends them.
+"""Serves a kubelet's batch of writes in one request; the client is ``kube/client/batches.py``.
 
-The body is a list of [method, path, content type, body] in msgpack, the answer one of [status,
-headers, body].  Each is authorized, admitted and stored as if it had come alone.
+The body is a msgpack list of [method, path, content type, body], and the response a list of
+[status, headers, body].  Each write is authorized, admitted and stored separately.
 """
 
 from __future__ import annotations
@@ -39,12 +39,12 @@ async def serve_batch(
         # As the handler sees it, which is not as it was written.
         if not BATCHED.fullmatch(f"{method} {requests[-1].path}"):
             raise errors.bad_request(f"{method} {path} is not allowed in a batch")
-    answers = []
+    results = []
     for response in await asyncio.gather(*map(handle, requests)):
         assert isinstance(response, web.Response), "requests in a batch cannot be streamed"
         retry = response.headers.get("Retry-After")
-        answers.append((response.status, {"Retry-After": retry} if retry else {}, response.body))
-    return respond(msgpack.packb(answers), media=BATCH_TYPE)
+        results.append((response.status, {"Retry-After": retry} if retry else {}, response.body))
+    return respond(msgpack.packb(results), media=BATCH_TYPE)
 
 
 def _read(data: bytes) -> tuple[tuple[str, str, str, bytes], ...]:

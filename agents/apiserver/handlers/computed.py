@@ -1,4 +1,4 @@
-"""Answers for objects that are not stored: the health of components."""
+"""Serves ComponentStatus objects, which are computed instead of stored."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Computed:
     def __init__(self, rest: Rest) -> None:
         self._rest = rest
 
-    def answer(self, call: Call) -> Awaitable[web.StreamResponse] | None:
+    def serve(self, call: Call) -> Awaitable[web.StreamResponse] | None:
         """The answer to a GET of such a kind; None for all other requests."""
         if call.request.method not in ("GET", "HEAD") or call.subresource:
             return None
@@ -39,8 +39,8 @@ class Computed:
     async def _component_statuses(self, call: Call) -> web.StreamResponse:
         # Scheduler and controllers live and end with the API server.
         found = [_component(name, "") for name in ("controller-manager", "scheduler")]
-        answers = await reaches_etcd(self._rest.objects.store)
-        found.append(_component("etcd-0", "" if answers else "etcd is not responding"))
+        is_reachable = await reaches_etcd(self._rest.objects.store)
+        found.append(_component("etcd-0", "" if is_reachable else "etcd is not responding"))
         return self._respond(call, found, (DEPRECATED,))
 
     def _respond(

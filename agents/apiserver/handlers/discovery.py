@@ -1,4 +1,4 @@
-"""Discovery: which groups, versions and resources there are, plain and aggregated."""
+"""Serves plain and aggregated discovery of groups, versions and resources."""
 
 from __future__ import annotations
 

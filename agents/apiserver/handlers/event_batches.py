@@ -1,8 +1,7 @@
-"""Many Events with one request, as the recorders of nodes and controllers send them.
+"""Creates many Events in one request, for the recorders of nodes and controllers.
 
-A pod that starts has five Events, more than it has other writes.  Together they cost a third of the
-time, in etcd, here and at the sender.  They get one revision: a watch that ends in the middle of
-them goes on after the last.
+Starting a pod creates five Events, more than all its other writes; batching cuts their cost to a
+third.  They share one revision, so a watch that is interrupted among them resumes after the last.
 """
 
 from __future__ import annotations

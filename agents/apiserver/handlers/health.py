@@ -25,7 +25,7 @@ ETCD_TIMEOUT_S: Final = 2.0
 _HEADERS: Final = {"Cache-Control": "no-cache, private", "X-Content-Type-Options": "nosniff"}
 
 
-async def answer(request: Request, parts: list[str], store: Store) -> web.Response:
+async def serve(request: Request, parts: list[str], store: Store) -> web.Response:
     """Answer ``/readyz`` and ``/readyz/etcd``; 500 if a check fails."""
     name, *single = parts
     if len(single) > 1 or not set(single) <= {*CHECKS}:

@@ -1,7 +1,7 @@
-"""The connections on which kubelets renew their Leases; ``kube/client/heartbeats.py`` makes them.
+"""Serves the connections on which kubelets renew their Leases (``kube/client/heartbeats.py``).
 
-Each line is served as a PATCH of the Lease by the connection's user.  One that changes only the
-time is stored at once, if nobody would be asked about it and nobody manages the Lease's fields.
+Each line is a PATCH of the Lease by the connection's user.  A patch that changes only the time is
+stored directly if neither RBAC, admission nor field management applies.
 """
 
 from __future__ import annotations

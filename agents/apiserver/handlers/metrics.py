@@ -1,6 +1,6 @@
-"""Answers metrics.k8s.io, as metrics-server does, by asking the kubelets when somebody asks.
+"""Serves metrics.k8s.io like metrics-server, by querying the kubelets on demand.
 
-A node whose kubelet does not answer is missing in the list.
+The list omits nodes whose kubelet does not respond.
 """
 
 from __future__ import annotations
@@ -100,22 +100,24 @@ class Metrics:
         wanted = sorted(set(names))
         now = asyncio.get_running_loop().time()
         self._known = {k: v for k, v in self._known.items() if now - v[0] < FRESH_S}
-        asked = [name for name in wanted if name not in self._known]
-        for name, summary in zip(asked, await asyncio.gather(*map(self._ask, asked)), strict=True):
+        missing = [name for name in wanted if name not in self._known]
+        for name, summary in zip(
+            missing, await asyncio.gather(*map(self._fetch, missing)), strict=True
+        ):
             if summary is not None:
                 self._known[name] = (now, summary)
         return {name: self._known[name][1] for name in wanted if name in self._known}
 
-    async def _ask(self, node: str) -> Obj | None:
+    async def _fetch(self, node: str) -> Obj | None:
         try:
             url = f"{self._nodes.kubelet_of(node)}/stats/summary"
             async with (
                 self._requests,
                 asyncio.timeout(TIMEOUT_S),
-                self._nodes.session.get(url) as answer,
+                self._nodes.session.get(url) as response,
             ):
-                found: Obj = await answer.json()
-                return found if answer.status == 200 else None
+                found: Obj = await response.json()
+                return found if response.status == 200 else None
         except (errors.StatusError, aiohttp.ClientError, TimeoutError, OSError, ValueError):
             return None
 

@@ -1,4 +1,4 @@
-"""The verbs on stored resources as HTTP: get, list, watch, create, update, patch, delete."""
+"""The REST verbs of stored resources: get, list, watch, create, update, patch and delete."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Rest:
             out = export(out)
         return respond(form.one(out), media=form.content_type, request=call.request)
 
-    async def ask(
+    async def admit_subresource(
         self, call: Call, operation: str, obj: Obj, old: Obj | None = None
     ) -> RequestInfo | None:
         """Ask webhooks and policies about a request to a subresource with a kind of its own.
@@ -62,7 +62,9 @@ class Rest:
         They may change ``obj``.
         """
         control = self.objects.admission
-        return None if control is None else await control.ask(call, operation, obj, old)
+        return (
+            None if control is None else await control.admit_subresource(call, operation, obj, old)
+        )
 
     def form(self, call: Call) -> Form:
         """The representation of a single object in the response."""
@@ -164,9 +166,9 @@ class Rest:
             request_info=request_info,
         )
         warnings += [*request_info.warnings, *self._advice(call, out, is_new=True)]
-        return await self._answer(call, form, out, warnings, status=201)
+        return await self._respond(call, form, out, warnings, status=201)
 
-    async def _answer(
+    async def _respond(
         self, call: Call, form: Form, out: Obj, warnings: Iterable[str], status: int = 200
     ) -> web.StreamResponse:
         """The answer to a write: the object as it is now."""
@@ -193,7 +195,7 @@ class Rest:
                     request_info=request_info,
                 )  # fmt: skip
                 warnings += request_info.warnings
-                return await self._answer(call, form, made, warnings, status=201)
+                return await self._respond(call, form, made, warnings, status=201)
             raise errors.not_found(call.resource.plural, call.resource.group, call.name)
 
         def change(_: Obj) -> Obj:
@@ -210,7 +212,7 @@ class Rest:
             size=call.body_bytes, request_info=request_info,
         )  # fmt: skip
         warnings += [*request_info.warnings, *self._advice(call, out)]
-        return await self._answer(call, form, out, warnings)
+        return await self._respond(call, form, out, warnings)
 
     async def patch(self, call: Call) -> web.StreamResponse:
         """PATCH of an object or of its status."""
@@ -250,7 +252,7 @@ class Rest:
             size=len(data), pure=True, request_info=request_info,
         )  # fmt: skip
         warnings += [*request_info.warnings, *self._advice(call, out)]
-        return await self._answer(call, form, out, warnings)
+        return await self._respond(call, form, out, warnings)
 
     async def _apply(self, call: Call, form: Form) -> web.StreamResponse:
         """Server-side apply: PATCH with a manifest, which may create the object."""
@@ -300,7 +302,7 @@ class Rest:
                     raise
             else:
                 warnings += [*request_info.warnings, *self._advice(call, made, is_new=True)]
-                return await self._answer(call, form, made, warnings, status=201)
+                return await self._respond(call, form, made, warnings, status=201)
 
         def change(old: Obj) -> Obj:
             return serverside.apply(typed, old, manifest, who, now, types, force=force)
@@ -310,7 +312,7 @@ class Rest:
             subresource=call.subresource, dry_run=dry, size=len(data), request_info=request_info,
         )  # fmt: skip
         warnings += [*request_info.warnings, *self._advice(call, out)]
-        return await self._answer(call, form, out, warnings)
+        return await self._respond(call, form, out, warnings)
 
     async def read_delete_options(self, call: Call) -> DeleteOptions:
         """DeleteOptions from the body and the query."""

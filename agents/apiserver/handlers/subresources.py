@@ -1,4 +1,4 @@
-"""Subresources with a kind of their own: scale, binding, eviction, finalize, token."""
+"""Subresources with a separate handler: scale, binding, eviction, finalize, token and streams."""
 
 from __future__ import annotations
 
@@ -100,10 +100,10 @@ async def scale(rest: Rest, call: Call) -> web.StreamResponse:
     current = await seen(
         call.resource, await rest.objects.current(call.resource, call.namespace, call.name)
     )
-    asked_for = change(copy_json(current))
-    before = dig(asked_for, "spec", "replicas")
-    await rest.ask(call, "UPDATE", asked_for, scale_of(current))
-    allowed = dig(asked_for, "spec", "replicas")
+    requested = change(copy_json(current))
+    before = dig(requested, "spec", "replicas")
+    await rest.admit_subresource(call, "UPDATE", requested, scale_of(current))
+    allowed = dig(requested, "spec", "replicas")
 
     def set_replicas(old: Obj) -> Obj:
         new_scale = change(old)
@@ -145,7 +145,7 @@ async def binding(rest: Rest, call: Call) -> web.StreamResponse:
         found.append(fe.required("target.name"))
     if found:
         raise errors.invalid("Binding", "", name, found)
-    await rest.ask(call, "CREATE", wanted)
+    await rest.admit_subresource(call, "CREATE", wanted)
     annotations = dig(wanted, "metadata", "annotations") or {}
     uid = dig(wanted, "metadata", "uid")
 
@@ -204,7 +204,7 @@ async def eviction(rest: Rest, call: Call) -> web.StreamResponse:
         raise errors.bad_request("name in URL does not match name in Eviction object")
     options = delete_options(wanted.get("deleteOptions"))
     dry = bodies.dry_run(call.query) or options.dry_run
-    request_info = await rest.ask(call, "CREATE", wanted)
+    request_info = await rest.admit_subresource(call, "CREATE", wanted)
     # The deletion that follows is a request of its own.
     request_info = None if request_info is None else request_info._replace(subresource="")
     await evict(

@@ -113,15 +113,15 @@ async def serve(
     request: web.BaseRequest,
     cache: Cache,
     directory: str,
-    asked: WatchRequest,
+    options: WatchRequest,
     form: Form,
     selection: Selection,
 ) -> web.StreamResponse:
     """Serve a watch until its timeout, the client disconnects, events were lost, or the end."""
     matches = selection.matches
     watcher = Watcher(matches)
-    if asked.revision:
-        await cache.reach(asked.revision)
+    if options.revision:
+        await cache.reach(options.revision)
     else:
         await cache.fresh()
     # A reload of the cache makes new buckets, so this one is looked up after the waiting.
@@ -130,11 +130,11 @@ async def serve(
     existing: list[Entry] = []
     revision = cache.revision
     # From here to subscribe nothing awaits, so no event falls between.
-    if asked.initial_events or not asked.revision:
+    if options.initial_events or not options.revision:
         existing = bucket.snapshot()
     else:
         try:
-            for event in bucket.since(asked.revision):
+            for event in bucket.since(options.revision):
                 watcher.deliver(event)
         except StatusError as error:
             too_old = error
@@ -154,9 +154,9 @@ async def serve(
             await form.prepare(part)
             if added := b"".join(form.added(entry) for entry in part if matches(entry)):
                 await write(added)
-        if asked.initial_events:
+        if options.initial_events:
             await write(form.bookmark(revision, {INITIAL_END: "true"}))
-        await _pump(request, write, watcher, cache, asked, form)
+        await _pump(request, write, watcher, cache, options, form)
 
     try:
         return await stream(request, form.content_type, produce)
@@ -169,13 +169,13 @@ async def _pump(
     write: Write,
     watcher: Watcher,
     cache: Cache,
-    asked: WatchRequest,
+    options: WatchRequest,
     form: Form,
 ) -> None:
     loop = asyncio.get_running_loop()
-    deadline = loop.time() + asked.timeout_s
-    bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if asked.bookmarks else deadline
-    look_at = 0.0
+    deadline = loop.time() + options.timeout_s
+    bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if options.bookmarks else deadline
+    check_at = 0.0
     # It outlasts many events: a timeout around each waiting would cost as much as an event.
     timer: asyncio.TimerHandle | None = None
     try:
@@ -192,17 +192,17 @@ async def _pump(
                 await write(_error_line(expired("the watch fell behind; list again")))
                 return
             now = loop.time()
-            if now >= look_at:
+            if now >= check_at:
                 if request.transport is None:
                     return
                 # One at the end, too: the next watch begins there.
-                if asked.bookmarks and now >= min(bookmark_at, deadline):
+                if options.bookmarks and now >= min(bookmark_at, deadline):
                     bookmark_at = next_tick(now, BOOKMARK_PERIOD_S)
                     await write(form.bookmark(cache.revision, None))
                 if now >= deadline:
                     return
-                look_at = min(deadline, bookmark_at, next_tick(now, WATCH_LIVENESS_S))
-                timer = loop.call_at(look_at, watcher.wake.set)
+                check_at = min(deadline, bookmark_at, next_tick(now, WATCH_LIVENESS_S))
+                timer = loop.call_at(check_at, watcher.wake.set)
             await watcher.wake.wait()
     finally:
         if timer is not None:

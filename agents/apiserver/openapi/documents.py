@@ -1,4 +1,4 @@
-"""OpenAPI documents, served compressed as they were built."""
+"""Serves the precompressed OpenAPI documents."""
 
 from __future__ import annotations
 

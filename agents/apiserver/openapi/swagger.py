@@ -1,4 +1,4 @@
-"""The OpenAPI v2 document as JSON, made of those of version 3."""
+"""Builds the JSON form of the OpenAPI v2 document from the v3 documents."""
 
 from __future__ import annotations
 
@@ -86,14 +86,14 @@ def _operation(found: Obj) -> Obj:
         out["parameters"].append({"name": "body", "in": "body", "required": True, "schema": schema})
     out["produces"] = ["application/json"]
     out["responses"] = {
-        code: {"description": answer.get("description", "")} | _schema_of(answer)
-        for code, answer in (found.get("responses") or {}).items()
+        code: {"description": response.get("description", "")} | _schema_of(response)
+        for code, response in (found.get("responses") or {}).items()
     }
     return out
 
 
-def _schema_of(answer: Obj) -> Obj:
-    for each in (answer.get("content") or {}).values():
+def _schema_of(response: Obj) -> Obj:
+    for each in (response.get("content") or {}).values():
         if "schema" in each:
             return {"schema": each["schema"]}
     return {}

@@ -1,4 +1,4 @@
-"""Reading request bodies: JSON, YAML or protobuf into a checked dict."""
+"""Decodes and checks request bodies in JSON, YAML or protobuf."""
 
 from __future__ import annotations
 

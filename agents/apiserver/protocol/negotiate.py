@@ -1,4 +1,4 @@
-"""Content negotiation: what the client accepts, and writing it."""
+"""Content negotiation and response encoding."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PRODUCED: Final = (JSON, YAML)
 MAX_WARNINGS_CHARS: Final = 4096
 MAX_WARNING_CHARS: Final = 256
 # Programs of people, who read JSON with line ends (endpoints/handlers/negotiation, isPrettyPrint).
-_OF_PEOPLE: Final = ("curl", "Wget")
+_INTERACTIVE_AGENTS: Final = ("curl", "Wget")
 # Indented JSON is written by a slow encoder: in a thread, and not for long lists.
 _QUICK_BYTES: Final = 32 * 1024
 _MAX_INDENTED_BYTES: Final = 1024 * 1024
@@ -98,8 +98,8 @@ def respond(
         raw = yaml.dump(data, Dumper=dumper, default_flow_style=False, sort_keys=True).encode()
     else:
         raw = body if isinstance(body, bytes) else dump_json(body) + b"\n"
-    told = {"Cache-Control": "no-cache, private", **(headers or {}), "Content-Type": media}
-    response = web.Response(body=raw, status=status, headers=told)
+    fields = {"Cache-Control": "no-cache, private", **(headers or {}), "Content-Type": media}
+    response = web.Response(body=raw, status=status, headers=fields)
     for text in _limited(dict.fromkeys(warnings)):
         quoted = text.replace("\\", "\\\\").replace('"', '\\"')
         response.headers.add("Warning", f'299 - "{quoted}"')
@@ -116,9 +116,9 @@ def respond(
 
 async def indent(request: Request, response: web.StreamResponse) -> None:
     """Write JSON for people: those who use curl, or ask for it with ``?pretty=true``."""
-    asked = request.query.get("pretty")
-    is_person = request.headers.get("User-Agent", "").startswith(_OF_PEOPLE)
-    if asked in ("0", "false") or not (asked is not None or is_person):
+    pretty = request.query.get("pretty")
+    is_interactive = request.headers.get("User-Agent", "").startswith(_INTERACTIVE_AGENTS)
+    if pretty in ("0", "false") or not (pretty is not None or is_interactive):
         return
     if not isinstance(response, web.Response) or response.content_type != JSON:
         return

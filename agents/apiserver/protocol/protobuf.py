@@ -1,8 +1,8 @@
-"""Request bodies in Kubernetes' protobuf, decoded to what their JSON would have been.
+"""Decodes request bodies in Kubernetes' protobuf to their JSON equivalent.
 
-kubectl from 1.32 on sends typed objects so.  Envelope: ``k8s\\0`` then ``runtime.Unknown``
-(apimachinery/pkg/runtime/generated.proto).  Message tables come from ``data/protobuf.json.gz``;
-the format of a table is in ``data/messages.py``.
+kubectl 1.32 and later sends typed objects in this format: ``k8s\\0``, then ``runtime.Unknown``
+(apimachinery/pkg/runtime/generated.proto).  The message tables are in ``data/protobuf.json.gz``;
+``data/messages.py`` describes their format.
 """
 
 from __future__ import annotations

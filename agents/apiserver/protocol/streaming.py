@@ -1,7 +1,7 @@
-"""A response that goes on: the body of an HTTP response, or messages over WebSocket.
+"""Streaming responses, as a chunked HTTP body or as WebSocket messages.
 
-Browsers open six HTTP connections to a server at most, for all their windows together, and 255
-WebSockets.
+A browser opens at most six HTTP connections to a server across all its windows, but 255 WebSockets.
+
 Source: k8s.io/apiserver pkg/endpoints/handlers/watch.go, k8s.io/streaming wsstream.
 """
 
@@ -38,7 +38,7 @@ async def stream(
     Raises StatusError 403 for a WebSocket of a foreign web page, before anything is written.
     """
     if request.headers.get("Upgrade", "").lower() == "websocket":
-        refuse_foreign_page(request)
+        reject_foreign_origin(request)
         return await _over_websocket(request, produce, is_text=media != "text/plain")
     response = web.StreamResponse(headers={"Cache-Control": "no-cache, private"})
     response.headers["Content-Type"] = media
@@ -50,7 +50,7 @@ async def stream(
     return response
 
 
-def refuse_foreign_page(request: web.BaseRequest) -> None:
+def reject_foreign_origin(request: web.BaseRequest) -> None:
     """Let no page of another site read through the user's ``kubectl proxy``.
 
     For HTTP the browser sees to that, for WebSockets the server must.  The proxy replaces the Host

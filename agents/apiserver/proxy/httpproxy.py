@@ -1,7 +1,8 @@
-"""``pods|services|nodes/NAME/proxy/PATH``: HTTP through the API server into the cluster.
+"""Proxies HTTP into the cluster: ``pods|services|nodes/NAME/proxy/PATH``.
 
-NAME may be ``scheme:name:port``.  A node's own requests go to its kubelet; those for pods and
-services go through the kubelet of the pod's node (agents/kubelet/api/http_proxy.py).
+NAME may be ``scheme:name:port``.  Requests for a node go to its kubelet; those for pods and
+Services go through the kubelet of the pod's node (agents/kubelet/api/http_proxy.py).
+
 Source: k8s.io/kubernetes pkg/registry/core/{pod,service,node}, k8s.io/apimachinery util/proxy.
 """
 
@@ -13,7 +14,7 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
-from podwire.agents.apiserver.proxy.nodeproxy import next_piece
+from podwire.agents.apiserver.proxy.nodeproxy import next_chunk
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
@@ -96,7 +97,7 @@ async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResp
     url = URL(f"{address.kubelet}{address.prefix}{after}{query}", encoded=True)
     target = address.prefix.removeprefix(f"/proxy/{scheme}/").replace("/", ":")
     behind = Behind("/".join(request.path.split("/", before)[:before]), target, request.host)
-    return await _pass(nodes, request, url, behind)
+    return await _forward(nodes, request, url, behind)
 
 
 def _pod(nodes: NodeProxy, pod: Obj, scheme: str, name: str, port: str) -> Address:
@@ -147,12 +148,12 @@ def service_endpoint(
     raise StatusError(503, "ServiceUnavailable", text)
 
 
-async def _pass(
+async def _forward(
     nodes: NodeProxy, request: web.BaseRequest, url: URL, behind: Behind
 ) -> web.StreamResponse:
     try:
         headers = request.headers.items()
-        return await pass_on(request, nodes.session, url, headers, behind=behind)
+        return await forward(request, nodes.session, url, headers, behind=behind)
     except BrokenOffError:
         raise
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
@@ -160,7 +161,7 @@ async def _pass(
         raise StatusError(503, "ServiceUnavailable", text) from None
 
 
-async def pass_on(
+async def forward(
     request: web.BaseRequest,
     session: aiohttp.ClientSession,
     url: URL,
@@ -178,29 +179,29 @@ async def pass_on(
     if request.content_length is not None:
         sent.append(("Content-Length", str(request.content_length)))
     body = request.content if request.can_read_body else None
-    answer = await session.request(
+    upstream = await session.request(
         request.method, url, headers=sent, data=body, allow_redirects=False, **options
     )
-    response = web.StreamResponse(status=answer.status, reason=answer.reason)
+    response = web.StreamResponse(status=upstream.status, reason=upstream.reason)
     try:
-        for name, value in answer.headers.items():
+        for name, value in upstream.headers.items():
             if name.lower() not in _NOT_PASSED_ON:
                 response.headers.add(name, value)
         page = b""
-        if behind and "Location" in answer.headers:
-            response.headers["Location"] = behind.link(answer.headers["Location"])
-        elif behind and answer.content_type == "text/html":
+        if behind and "Location" in upstream.headers:
+            response.headers["Location"] = behind.link(upstream.headers["Location"])
+        elif behind and upstream.content_type == "text/html":
             while len(page) <= LONGEST_PAGE:
-                if (piece := await next_piece(answer, request)) is None:
+                if (chunk := await next_chunk(upstream, request)) is None:
                     text = behind.page(page.decode(errors="surrogateescape"))
                     page = text.encode(errors="surrogateescape")
                     break
-                page += piece
+                page += chunk
         await response.prepare(request)
         if page:
             await response.write(page)
-        while (piece := await next_piece(answer, request)) is not None:
-            await response.write(piece)
+        while (chunk := await next_chunk(upstream, request)) is not None:
+            await response.write(chunk)
         await response.write_eof()
         return response
     except aiohttp.ClientError as error:
@@ -209,4 +210,4 @@ async def pass_on(
         # The status was sent already, so the error can only be shown by closing the connection.
         raise BrokenOffError(f"the response was interrupted: {error}") from None
     finally:
-        answer.close()
+        upstream.close()

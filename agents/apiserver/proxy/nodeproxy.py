@@ -1,4 +1,4 @@
-"""Forwards logs, exec, attach and port-forward to the kubelet of the pod's node."""
+"""Finds the kubelet of a pod or node, holds the session to kubelets, and streams logs."""
 
 from __future__ import annotations
 
@@ -180,7 +180,7 @@ class NodeProxy:
 
         async def produce(write: Write) -> None:
             try:
-                while (chunk := await next_piece(upstream, connection)) is not None:
+                while (chunk := await next_chunk(upstream, connection)) is not None:
                     await write(chunk)
             except aiohttp.ClientError as error:
                 self._log.info(
@@ -205,7 +205,7 @@ def _texts(value: Any) -> list[str]:
     return [str(value)] if value else []
 
 
-async def next_piece(upstream: aiohttp.ClientResponse, request: web.BaseRequest) -> bytes | None:
+async def next_chunk(upstream: aiohttp.ClientResponse, request: web.BaseRequest) -> bytes | None:
     """More of an answer that is passed on; None at its end or when nobody reads it any more."""
     while True:
         try:

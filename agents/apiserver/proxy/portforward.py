@@ -1,8 +1,9 @@
-"""port-forward: from kubectl's SPDY, bare or inside a WebSocket, to the kubelet's WebSockets.
+"""Translates port-forward from kubectl's SPDY, plain or tunneled, to the kubelet's WebSockets.
 
-A client opens two streams for each connection, ``streamtype`` error and data with one
-``requestid``; each such pair gets a WebSocket of its own to the kubelet.  Clients of the older
-v4.channel.k8s.io WebSocket protocol (the Python client) use the kubelet's own protocol.
+A client opens two streams per connection, with ``streamtype`` error and data and one ``requestid``;
+each pair gets a dedicated WebSocket to the kubelet.  Clients of the older v4.channel.k8s.io
+protocol (the Python client) use the kubelet's protocol directly.
+
 Source: k8s.io/kubelet/pkg/cri/streaming/portforward, k8s.io/apiserver/pkg/util/proxy.
 """
 

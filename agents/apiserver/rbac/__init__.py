@@ -1,1 +1,1 @@
-"""Role-based access control: who may do what with the API server."""
+"""Authorization: role-based access control and the node authorizer."""

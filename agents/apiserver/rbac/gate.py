@@ -1,4 +1,4 @@
-"""Lets requests in, or answers 403: the API server's way to the decisions of ``core/``."""
+"""Authorizes requests with the current roles and bindings; a denial is status 403."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.apiserver.authentication.authenticator import user_object
 from podwire.agents.apiserver.config import TOPOLOGY_PATH
 from podwire.agents.apiserver.rbac.core import reviews
-from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, refusal
+from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
 from podwire.agents.apiserver.rbac.core.impersonation import impersonation
 from podwire.agents.apiserver.rbac.core.nodes import (
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.emulator.kube.apimachinery.objects import Obj
-    from podwire.emulator.kube.apimachinery.resources import Lookup, ResourceType, Strategy
+    from podwire.emulator.kube.apimachinery.resources import Lister, ResourceType, Strategy
 
 
 class Gate:
@@ -48,50 +48,50 @@ class Gate:
 
     async def admit(self, request: Request, user: UserInfo) -> UserInfo:
         """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
-        asked = attributes_of(request.method, request.path, request.query)
+        attributes = attributes_of(request.method, request.path, request.query)
         is_topology = request.path == TOPOLOGY_PATH
         if is_topology:
-            asked = Attributes("watch", "", "nodes")
+            attributes = Attributes("watch", "", "nodes")
         wanted = impersonation(request.headers.items())
-        if asked.resource and (MASTERS not in user.groups or wanted is not None):
+        if attributes.resource and (MASTERS not in user.groups or wanted is not None):
             # What was granted before this request counts for it.
             await self._cache.fresh()
         if wanted is not None:
             for need in wanted.needs:
                 self._require(user, need)
             user = wanted.user
-        self._require(user, asked)
+        self._require(user, attributes)
         if is_topology:  # its faults name pods of all namespaces
             self._require(user, Attributes("watch", "", "pods"))
-        if (node := node_of(user)) and (why := foreign(node, asked, self._pods)):
-            raise forbidden(asked.resource, asked.group, asked.name, why)
+        if (node := node_of(user)) and (why := foreign(node, attributes, self._pods)):
+            raise forbidden(attributes.resource, attributes.group, attributes.name, why)
         return user
 
-    def _require(self, user: UserInfo, asked: Attributes) -> None:
-        decision = self.decide(user, asked)
+    def _require(self, user: UserInfo, attributes: Attributes) -> None:
+        decision = self.decide(user, attributes)
         if not decision.allowed:
-            raise refusal(user, asked, decision.reason)
+            raise forbidden_error(user, attributes, decision.reason)
 
-    def decide(self, user: UserInfo, asked: Attributes) -> Decision:
+    def decide(self, user: UserInfo, attributes: Attributes) -> Decision:
         """Whether a user may do something, and why."""
         if MASTERS in user.groups:
             return Decision(True)
         node = node_of(user)
         if node is None:
-            return self._policy.decide(user, asked)
+            return self._policy.decide(user, attributes)
         first = Decision(False, f'unknown node for user "{user.name}"')
         if node:
-            first = decide_for_node(node, asked, self._pods)
+            first = decide_for_node(node, attributes, self._pods)
             if first.allowed:
                 return first
-        second = self._policy.decide(user, asked)
+        second = self._policy.decide(user, attributes)
         if second.allowed:
             return second
         return Decision(False, "\n".join(filter(None, (first.reason, second.reason))))
 
-    def may(self, user: UserInfo, asked: dict[str, str]) -> tuple[bool, str]:
+    def may(self, user: UserInfo, attributes: dict[str, str]) -> tuple[bool, str]:
         """Whether a user may do what is asked, with the names that SubjectAccessReviews have."""
-        decision = self.decide(user, Attributes(**asked))
+        decision = self.decide(user, Attributes(**attributes))
         return decision.allowed, decision.reason
 
     def resource(self, resource: ResourceType, user: UserInfo) -> ResourceType:
@@ -108,7 +108,7 @@ class Gate:
             return resource
         plural = resource.plural
 
-        def admit(obj: Obj, peek: Lookup, rng: random.Random) -> None:
+        def admit(obj: Obj, peek: Lister, rng: random.Random) -> None:
             strategy.admit(obj, peek, rng)
             check_write(self._policy, user, plural, obj, None)
 
@@ -130,8 +130,8 @@ class Gate:
         def update(new: Obj, old: Obj) -> Obj:
             signer = str(old["spec"].get("signerName", ""))
             names = (signer, f"{signer.partition('/')[0]}/*")
-            asked = (Attributes("approve", resource.group, "signers", name=n) for n in names)
-            if not any(self.decide(user, each).allowed for each in asked):
+            attributes = (Attributes("approve", resource.group, "signers", name=n) for n in names)
+            if not any(self.decide(user, each).allowed for each in attributes):
                 why = f'user not permitted to approve requests with signerName "{signer}"'
                 raise forbidden(resource.plural, resource.group, name_of(old), why)
             return decide(new, old)
@@ -155,7 +155,7 @@ class Gate:
 def _own_only(strategy: Strategy, node: str, plural: str) -> Strategy:
     """The strategy of Nodes or pods, for the kubelet of a node."""
 
-    def admit(obj: Obj, peek: Lookup, rng: random.Random) -> None:
+    def admit(obj: Obj, peek: Lister, rng: random.Random) -> None:
         if why := foreign_creation(node, obj):
             raise forbidden(plural, "", name_of(obj), why)
         strategy.admit(obj, peek, rng)

@@ -1,4 +1,4 @@
-"""Creates what every cluster has: the first namespaces and the ``kubernetes`` Service."""
+"""Creates the initial objects of a cluster, such as namespaces and the ``kubernetes`` Service."""
 
 from __future__ import annotations
 
@@ -137,12 +137,10 @@ async def keep(once: Callable[[], Awaitable[None]], log: logging.Logger) -> None
 
 async def _ensure(objects: Objects, wanted: Iterable[_Wanted]) -> None:
     """Create or correct what is not as wanted: at once, since etcd's answers take longest."""
-    await asyncio.gather(
-        *(_write(objects, each) for each in wanted if not _is_there(objects, each))
-    )
+    await asyncio.gather(*(_write(objects, each) for each in wanted if not _exists(objects, each)))
 
 
-def _is_there(objects: Objects, wanted: _Wanted) -> bool:
+def _exists(objects: Objects, wanted: _Wanted) -> bool:
     resource, namespace, obj, own = wanted
     found = objects.peek(resource, namespace, obj["metadata"]["name"])
     return found is not None and all(found.get(key) == obj[key] for key in own)

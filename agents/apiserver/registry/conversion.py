@@ -1,8 +1,8 @@
-"""Webhooks that convert custom resources between their versions.
+"""Calls the webhooks that convert custom resources between versions.
 
-An object is stored in the version in which it was written last, and converted when somebody reads
-another one.  Converting takes a request and cannot be done in the midst of an answer, so whoever
-reads has the objects ``prepare``d first.
+An object is stored in the version of its last write, and converted when it is read in another.
+Conversion needs a request and cannot happen while a response is encoded, so readers call
+``prepare`` first.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ REVIEWS: Final = ("v1", "v1beta1")
 # What a webhook may take, as in upstream.
 TIMEOUT_S: Final = 30
 # Objects in one request, and converted ones that are kept; the oldest go first.
-MAX_ASKED: Final = 500
+MAX_OBJECTS: Final = 500
 MAX_KEPT: Final = 20_000
 
 
@@ -70,10 +70,10 @@ class Converter:
         async def prepare(objects: Iterable[Obj]) -> None:
             foreign = [obj for obj in objects if obj["apiVersion"] != wanted]
             missing = [obj for obj in foreign if key(obj) not in self._kept]
-            for at in range(0, len(missing), MAX_ASKED):
-                some = missing[at : at + MAX_ASKED]
+            for at in range(0, len(missing), MAX_OBJECTS):
+                some = missing[at : at + MAX_OBJECTS]
                 for obj, made in zip(
-                    some, await self._ask(config, review, some, wanted), strict=True
+                    some, await self._call_webhook(config, review, some, wanted), strict=True
                 ):
                     self._kept[key(obj)] = made
             while len(self._kept) > max(MAX_KEPT, len(foreign)):
@@ -88,7 +88,9 @@ class Converter:
 
         return prepare, read
 
-    async def _ask(self, config: Obj, version: str, objects: list[Obj], wanted: str) -> list[Obj]:
+    async def _call_webhook(
+        self, config: Obj, version: str, objects: list[Obj], wanted: str
+    ) -> list[Obj]:
         uid = new_uid(self._rng)
         request = {"uid": uid, "desiredAPIVersion": wanted, "objects": objects}
         review = {
@@ -97,8 +99,8 @@ class Converter:
             "request": request,
         }
         try:
-            answer = await self._calls.post(config, dump_json(review), TIMEOUT_S)
-            response = json.loads(answer)["response"]
+            decoded = await self._calls.post(config, dump_json(review), TIMEOUT_S)
+            response = json.loads(decoded)["response"]
             converted = response.get("convertedObjects") or []
             result = response.get("result") or {}
         except CallError as error:

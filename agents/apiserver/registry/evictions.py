@@ -1,4 +1,4 @@
-"""Deletes a pod if its PodDisruptionBudget has room for it."""
+"""Evicts a pod if its PodDisruptionBudget allows it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Service of the cluster's own DNS server gives way to a user's."""
+"""Lets a user's Service replace the Service of the built-in DNS server."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NAMESPACE: Final = "kube-system"
 NAME: Final = "kube-dns"
 
 
-def gives_way(installed: Obj | None, new: Obj, namespace: str) -> bool:
+def is_replaced_by(installed: Obj | None, new: Obj, namespace: str) -> bool:
     """Whether a new Service takes the name or address of the one that came with the cluster.
 
     What only agents have written has no managedFields: the user has not changed it.

@@ -1,7 +1,7 @@
-"""Keeps the default ServiceCIDR, and an IPAddress for each cluster IP.
+"""Maintains the default ServiceCIDR, and an IPAddress for each cluster IP.
 
-A new Service and its IPAddress are one transaction.  All other changes follow the Service's write,
-and ``repair`` completes those that were interrupted or that an earlier release did not make.
+A new Service and its IPAddress are written in one transaction.  Other changes follow the Service's
+write; ``repair`` completes interrupted ones and adds the objects that earlier releases lacked.
 """
 
 from __future__ import annotations

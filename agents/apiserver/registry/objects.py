@@ -130,7 +130,7 @@ class Objects(Lister):
             if control is None or error.code != 422:
                 raise
             # Upstream validates what policies and webhooks have completed.
-            obj, is_changed = await control.mend(request(), error), True
+            obj, is_changed = await control.mutate_invalid(request(), error), True
             await self.workers.run_if_large(size, note_manager)
         name = name_of(obj)
         if resource.namespaced:
@@ -146,7 +146,7 @@ class Objects(Lister):
             obj = await control.create(request(), is_changed=is_changed)
         if not dry_run:
             await hooks.before_create(obj, namespace)
-        async with self.limits.room(resource, namespace, obj):
+        async with self.limits.within_quota(resource, namespace, obj):
             return await self.writer.create(
                 resource, namespace, obj, dry_run=dry_run, size=size, request_info=request_info
             )
@@ -224,7 +224,7 @@ class Objects(Lister):
                 if dry_run or await self.writer.remove(resource, namespace, old):
                     return new
                 continue
-            async with self.limits.room(resource, namespace, new, old):
+            async with self.limits.within_quota(resource, namespace, new, old):
                 out = await self.writer.replace(
                     resource,
                     namespace,

@@ -1,4 +1,4 @@
-"""Keeps a namespace's objects within its LimitRanges and ResourceQuotas."""
+"""Enforces the LimitRanges and ResourceQuotas of a namespace."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _CHANGING = ("persistentvolumeclaims", "services")
 
 
-def _asked_name(obj: Obj) -> str:
+def _requested_name(obj: Obj) -> str:
     """Upstream's admission comes before names are generated."""
     name, base = name_of(obj), str(obj["metadata"].get("generateName") or "")
     return base if base and name.startswith(base) else name
@@ -39,7 +39,7 @@ class NamespaceLimits:
         self._cache = cache
         self._now = now
         # One write at a time in a namespace with a quota: each must see what the last one used.
-        self._gates: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
     def _stored(self, resource: ResourceType, namespace: str) -> list[Obj]:
         entries = tuple(self._cache.bucket(resource.directory).entries.items())
@@ -74,9 +74,9 @@ class NamespaceLimits:
                 raise errors.invalid(resource.kind, resource.group, name_of(obj), found)
         why = limitranger.refusal(resource.group_resource, obj, ranges)
         if why:
-            raise errors.forbidden(resource.plural, resource.group, _asked_name(obj), why)
+            raise errors.forbidden(resource.plural, resource.group, _requested_name(obj), why)
 
-    def room(
+    def within_quota(
         self, resource: ResourceType, namespace: str, new: Obj, old: Obj | None = None
     ) -> AbstractAsyncContextManager[None]:
         """Write the object within this context; StatusError 403 if a quota has no room for it."""
@@ -89,7 +89,7 @@ class NamespaceLimits:
     async def _within_quotas(
         self, resource: ResourceType, namespace: str, new: Obj, old: Obj | None
     ) -> AsyncIterator[None]:
-        gate = self._gates.setdefault(namespace, asyncio.Lock())
+        gate = self._locks.setdefault(namespace, asyncio.Lock())
         async with gate:
             await self._cache.fresh()
             self._check(resource, namespace, new, old)
@@ -105,4 +105,4 @@ class NamespaceLimits:
             used = quota.used_of(each, objects, now)
             why = quota.refusal(each, used, kind, new, old, now)
             if why:
-                raise errors.forbidden(resource.plural, resource.group, _asked_name(new), why)
+                raise errors.forbidden(resource.plural, resource.group, _requested_name(new), why)

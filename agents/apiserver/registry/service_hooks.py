@@ -35,7 +35,7 @@ class ServiceHooks(Hooks):
         """Delete the cluster's DNS Service if the new Service replaces it."""
         place = (SERVICE, installed_dns.NAMESPACE, installed_dns.NAME)
         installed = self._objects.peek(*place)
-        if installed is not None and installed_dns.gives_way(installed, obj, namespace):
+        if installed is not None and installed_dns.is_replaced_by(installed, obj, namespace):
             installed_dns.inherit_address(installed, obj)
             await self._objects.delete(*place, DeleteOptions())
             # The new Service would be rejected until the watch has reported the deletion.

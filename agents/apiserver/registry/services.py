@@ -86,7 +86,7 @@ class Reservation:
         """Remember a new port."""
         self._new_ports.append(value)
 
-    def gives_up(self, ips: Iterable[int], ports: Iterable[int]) -> None:
+    def release_on_success(self, ips: Iterable[int], ports: Iterable[int]) -> None:
         """Remember what is free once the write has succeeded."""
         self._old_ips += ips
         self._old_ports += ports
@@ -172,7 +172,7 @@ class ServiceAddresses:
             raise
         kept_ips, kept_ports = cluster_ips(new), _ports(new)
         if old is not None:
-            taken.gives_up(
+            taken.release_on_success(
                 [ip for ip in cluster_ips(old) if ip not in kept_ips],
                 [port for port in _ports(old) if port not in kept_ports],
             )
@@ -266,13 +266,13 @@ class ServiceAddresses:
         self, new: Obj, ports: list[tuple[str, Obj]], taken: Reservation
     ) -> None:
         """In a new Service, ports with the same number share a node port unless they name two."""
-        asked = {p.get("port"): p["nodePort"] for _, p in reversed(ports) if p.get("nodePort")}
+        requested = {p.get("port"): p["nodePort"] for _, p in reversed(ports) if p.get("nodePort")}
         shared: dict[int | None, int] = {}
         # Those that were asked for come first, so that no random choice takes one of them.
-        for where, port in sorted(ports, key=lambda each: each[1].get("port") not in asked):
+        for where, port in sorted(ports, key=lambda each: each[1].get("port") not in requested):
             number = port.get("port")
             if number not in shared:
-                shared[number] = self._take_port(new, where, asked.get(number, 0), taken)
+                shared[number] = self._take_port(new, where, requested.get(number, 0), taken)
             if port.setdefault("nodePort", shared[number]) != shared[number]:
                 self._take_port(new, where, port["nodePort"], taken)
 

@@ -1,10 +1,9 @@
-"""The watch cache: every object in memory, one etcd watch, many client watches.
+"""The watch cache: all objects in memory, fed by one etcd watch and serving many client watches.
 
-One watch feeds all resources, so there is one order of events and one current revision, which is
-every list's resourceVersion.  Beside ``/registry/`` it may follow other roots, where a network's
-own resources live.  An object and an event are encoded once, however many watchers get them, and an
-event is shown only to those whom it may concern (``watchers.py``).  A read waits until the cache
-has seen this server's own latest write, so a client always reads what it wrote.
+One watch gives one order of events and one current revision, which is the resourceVersion of every
+list.  Besides ``/registry/`` it may follow the key prefixes of a pod network's resources.  Objects
+and events are encoded once for all watchers (see ``watchers.py``).  A read waits until the cache
+has this server's latest write, so clients read their own writes.
 """
 
 from __future__ import annotations
@@ -338,7 +337,7 @@ class Cache:
         bucket.watchers.add(self._next_watcher, deliver, selection)
         return self._next_watcher
 
-    def end_watches(self) -> None:
+    def close_watches(self) -> None:
         """Let every watch end now: the server waits for its requests before it ends."""
         self.is_closing = True
         if self._settling is not None:

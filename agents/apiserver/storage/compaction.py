@@ -1,8 +1,7 @@
-"""Compacts etcd's history, which would otherwise grow with every change until etcd is full.
+"""Compacts etcd's history, which would otherwise grow until etcd is full.
 
-Like the real API server: every five minutes, up to the revision of five minutes before, so that
-watches can still resume after a break.  API servers that share an etcd take turns by the version of
-the key ``compact_rev_key``.
+As upstream does, it compacts every five minutes up to the revision of five minutes earlier, so that
+watches can resume.  API servers that share an etcd coordinate through ``compact_rev_key``.
 """
 
 from __future__ import annotations
@@ -46,9 +45,9 @@ async def _compact(client: EtcdClient, last: _Turn) -> _Turn:
         success=[Put(KEY, str(last.revision).encode())],
         failure=[Get(KEY)],
     )
-    answer = done.responses[0]
-    if isinstance(answer, RangeResult):
-        return _Turn(answer.kvs[0].version if answer.kvs else 0, done.revision)
+    response = done.responses[0]
+    if isinstance(response, RangeResult):
+        return _Turn(response.kvs[0].version if response.kvs else 0, done.revision)
     if last.revision:
         await client.compact(last.revision)
     return _Turn(last.version + 1, done.revision)

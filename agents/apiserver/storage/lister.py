@@ -35,7 +35,7 @@ class Lister:
         entry = self.bucket(resource).entries.get(key)
         return None if entry is None else entry.obj
 
-    # Strategies call a lister directly; see ``resources.Lookup``.
+    # Strategies call a lister directly; see ``resources.Lister``.
     __call__ = peek
 
     async def entry(self, resource: ResourceType, namespace: str, name: str) -> Entry:

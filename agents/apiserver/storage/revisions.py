@@ -1,7 +1,6 @@
-"""Lets requests wait until the watch of etcd has reached a revision.
+"""Lets requests wait until the etcd watch has reached a revision.
 
-On a busy server nearly every request waits for the last write, though only for a moment.  So one
-timer serves them all.
+On a busy server nearly every request briefly waits for the last write, so all share one timer.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ class Revisions:
         until = loop.time() + self._timeout_s
         self._waiting[future] = (revision, until)
         if self._timer is None:
-            self._timer = loop.call_at(until, self._end)
+            self._timer = loop.call_at(until, self._expire)
         try:
             return await future
         finally:
@@ -37,12 +36,12 @@ class Revisions:
             if revision >= wanted and not future.done():
                 future.set_result(True)
 
-    def _end(self) -> None:
+    def _expire(self) -> None:
         """Tell those whose time is over, and come again for the next."""
         loop, self._timer = asyncio.get_running_loop(), None
         for future, (_, until) in self._waiting.items():
             if until > loop.time():
-                self._timer = loop.call_at(until, self._end)
+                self._timer = loop.call_at(until, self._expire)
                 return
             if not future.done():
                 future.set_result(False)

@@ -1,7 +1,7 @@
 """The interface for tracing protocols (BIRD's ``debug``).
 
-What can be traced has an attribute ``trace``, None unless the command ``debug`` set it.  The
-listener decides what to print and how (``ctl/core/trace.py``).
+Traceable objects have an attribute ``trace``, which is None unless the ``debug`` command set it.
+The listener in ``ctl/core/trace.py`` formats the lines.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ class Trace(Protocol):
     def imported(self, what: str, afi: Afi, key: bytes, path: Path) -> None:
         """A route of the protocol was added to its table, or removed."""
 
-    def import_refused(self, why: str, afi: Afi, key: bytes, path: Path) -> None:
+    def import_rejected(self, why: str, afi: Afi, key: bytes, path: Path) -> None:
         """A route of the protocol was not let into its table."""
 
     def exported(
@@ -34,7 +34,7 @@ class Trace(Protocol):
     ) -> None:
         """A route was exported or withdrawn; ``several``: it has merged next hops."""
 
-    def export_refused(
+    def export_rejected(
         self, why: str, afi: Afi, key: bytes, path: Path, *, again: bool = False
     ) -> None:
         """A route was not exported to the protocol; ``again``: during a repeated feed."""
@@ -83,25 +83,25 @@ class ExportTrace:
         self._exported = exported
         self._head = 4 if with_ids else 0
 
-    def feed_begins(self, has_any: bool) -> None:
+    def begin_feed(self, has_any: bool) -> None:
         """A feed begins; ``has_any`` is False for an empty one."""
         self._trace.feeding()
         self.is_feeding = True
         if not has_any:
-            self.feed_ends()
+            self.end_feed()
 
-    def feed_ends(self) -> None:
+    def end_feed(self) -> None:
         """The feed is complete."""
         if self.is_feeding:
             self.is_feeding = False
             self._trace.fed(self._afi)
 
-    def refused(
+    def rejected(
         self, why: str, networks: Sequence[bytes], path: Path, *, again: bool = False
     ) -> None:
         """A route is not exported for these networks."""
         for key in networks:
-            self._trace.export_refused(why, self._afi, key, path, again=again)
+            self._trace.export_rejected(why, self._afi, key, path, again=again)
 
     def announced(self, keys: Sequence[bytes], path: Path, *, several: bool = False) -> None:
         """A route is exported for these networks."""

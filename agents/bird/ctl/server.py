@@ -1,7 +1,6 @@
-"""The control socket: asyncio around ``Engine``.
+"""Serves the control socket around ``Engine``.
 
-A reply is written in pieces as the client reads them, so a client that stops reading delays only
-itself.
+Replies are written in chunks with backpressure, so a stalled client delays only itself.
 """
 
 from __future__ import annotations
@@ -38,7 +37,7 @@ MAX_COMMAND: Final = 4096
 # Connections at once.  BIRD has no limit; a person has three, calico-node two a probe.
 MAX_SESSIONS: Final = 64
 # Octets of a reply made before waiting for the client: some 200 routes, 2 ms of work.
-PIECE: Final = 16 * 1024
+CHUNK: Final = 16 * 1024
 # Octets that may wait for a slow client before it misses log lines (BIRD's ring is 4096).
 ECHO_LIMIT: Final = 64 * 1024
 READ_WRITE: Final = 0o660
@@ -151,7 +150,7 @@ class BirdControl:
     async def _reply(
         self, writer: asyncio.StreamWriter, parts: Iterator[Part] | Sequence[Part]
     ) -> None:
-        piece: list[str] = []
+        chunk: list[str] = []
         size = 0
         for text in frame(parts):
             if text is None:
@@ -159,17 +158,17 @@ class BirdControl:
                 if writer.is_closing():
                     return
                 continue
-            piece.append(text)
+            chunk.append(text)
             size += len(text)
-            if size >= PIECE:
-                writer.write("".join(piece).encode())
-                piece, size = [], 0
+            if size >= CHUNK:
+                writer.write("".join(chunk).encode())
+                chunk, size = [], 0
                 await writer.drain()
                 if writer.is_closing():
                     return
                 # drain returns at once while the socket accepts everything; let other tasks run.
                 await asyncio.sleep(0)
-        writer.write("".join(piece).encode())
+        writer.write("".join(chunk).encode())
         await writer.drain()
 
     def event(self, event: Event) -> None:

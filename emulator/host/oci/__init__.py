@@ -1,1 +1,1 @@
-"""Images of real containers: their formats, and the store of those that were loaded."""
+"""Real container images: formats, registry client and the local image store."""

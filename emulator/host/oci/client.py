@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
     Headers = Sequence[tuple[str, str]]
 
-PIECE: Final = 1 << 18
+CHUNK_BYTES: Final = 1 << 18
 # A registry that sends nothing for so long is down; a layer may take any time.
 SILENCE_S: Final = 60.0
 # Registries answer a login without access with any of these.
@@ -90,7 +90,7 @@ def _transport_error(error: Exception, url: str) -> ImageError:
 async def _read(response: aiohttp.ClientResponse) -> bytes:
     """Read the next piece of a body; empty at its end."""
     try:
-        return await response.content.read(PIECE)
+        return await response.content.read(CHUNK_BYTES)
     except (aiohttp.ClientError, OSError) as error:
         raise _transport_error(error, str(response.url)) from None
 
@@ -258,12 +258,12 @@ class _Server:
         """Send a request, and answer a challenge with each login until one is accepted."""
         response = await self._follow(url, headers)
         self._has_answered |= response.status != 400  # Go's answer to HTTP on a TLS port
-        asked = response.headers.getall("WWW-Authenticate", ())
-        if response.status != 401 or not asked:
+        challenges = response.headers.getall("WWW-Authenticate", ())
+        if response.status != 401 or not challenges:
             return response
         challenger = str(response.url)
         failure = _StatusError(response, await _read_small(response))
-        challenge = Challenge.parse(*asked)
+        challenge = Challenge.parse(*challenges)
         logins = []
         # The host behind a redirect gets at most an anonymous token.
         if shares_credentials(url, challenger):

@@ -1,4 +1,4 @@
-"""Images of the local Docker or Podman, which are asked by their own programs."""
+"""Reads images from the local Docker or Podman through their command-line tools."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 PROGRAMS: Final = ("docker", "podman")
 # An engine that does not answer counts as one that is not there.
-ANSWER_S: Final = 5.0
+TIMEOUT_S: Final = 5.0
 
 
 def engines() -> list[str]:
@@ -40,8 +40,8 @@ def load_from_engine(folder: Path, reference: Reference, names: Path | None = No
                 [program, "save", name], stdout=archive, stderr=subprocess.PIPE, check=False
             )
             if done.returncode:
-                said = done.stderr.decode(errors="replace").strip()
-                raise ImageError(f"{program} save {name}: {said}")
+                message = done.stderr.decode(errors="replace").strip()
+                raise ImageError(f"{program} save {name}: {message}")
             path = Path(f"/dev/fd/{archive.fileno()}")
             # The tag of a name with a digest may belong to another image.
             exact = reference._replace(tag="") if reference.digest else reference
@@ -53,9 +53,9 @@ def load_from_engine(folder: Path, reference: Reference, names: Path | None = No
 def _digest(program: str, name: str) -> str | None:
     words = [program, "image", "inspect", "--format", "{{.Id}}", name]
     try:
-        done = subprocess.run(words, capture_output=True, text=True, timeout=ANSWER_S, check=False)
+        done = subprocess.run(words, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     except subprocess.TimeoutExpired:
         return None
     # Podman leaves out the algorithm.
-    said = done.stdout.strip()
-    return None if done.returncode else f"sha256:{said.removeprefix('sha256:')}"
+    message = done.stdout.strip()
+    return None if done.returncode else f"sha256:{message.removeprefix('sha256:')}"

@@ -19,7 +19,7 @@ from podwire.emulator.host.oci.core.documents import (
 )
 from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.host.oci.notices import warn
-from podwire.emulator.host.oci.unpacking import PIECE, ZSTD, damage_errors, decompressor
+from podwire.emulator.host.oci.unpacking import CHUNK_BYTES, ZSTD, damage_errors, decompressor
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -73,7 +73,7 @@ def _open(store: ImageStore, path: Path) -> Iterator[_Archive]:
 
         def copy(source: IO[bytes]) -> IO[bytes]:
             file = stack.enter_context(store.temporary_file())
-            shutil.copyfileobj(source, file, PIECE)
+            shutil.copyfileobj(source, file, CHUNK_BYTES)
             file.seek(0)
             return file
 

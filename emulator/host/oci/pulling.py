@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 __all__ = ["NotFoundError", "main", "pull", "pull_into"]
 
 # Concurrent downloads, as in containerd.
-LAYERS_AT_ONCE: Final = 3
+CONCURRENT_LAYERS: Final = 3
 # An index may list indexes, but not without end.
 MAX_DEPTH: Final = 4
 
@@ -115,10 +115,10 @@ async def _pull(store: ImageStore, reference: Reference, repository: Repository)
 
 
 async def _download(repository: Repository, files: dict[Blob, IO[bytes]]) -> None:
-    room = asyncio.Semaphore(LAYERS_AT_ONCE)
+    slots = asyncio.Semaphore(CONCURRENT_LAYERS)
 
     async def download(blob: Blob) -> None:
-        async with room:
+        async with slots:
             await repository.fetch(f"blobs/{blob.digest}", blob, files[blob], MAX_LAYER_BYTES)
 
     tasks = [asyncio.ensure_future(download(blob)) for blob in files]

@@ -77,7 +77,7 @@ class Credentials:
         found = []
         for config in self._configs():
             helper = helper_for(repository.partition("/")[0], config)
-            if helper is not None and (login := self._ask(helper)) is not None:
+            if helper is not None and (login := self._run_helper(helper)) is not None:
                 found.append(login)
             found += logins_for(repository, config)
         return found
@@ -96,7 +96,7 @@ class Credentials:
             else:
                 yield config
 
-    def _ask(self, helper: Helper) -> Login | None:
+    def _run_helper(self, helper: Helper) -> Login | None:
         program = f"docker-credential-{helper.name}"
         if "/" in program:
             self._note(f"{helper.name!r} is not the name of a credential helper")
@@ -115,9 +115,9 @@ class Credentials:
             self._note(f"{program}: {getattr(error, 'strerror', None) or error}")
             return None
         if done.returncode:
-            said = (done.stdout.strip() or done.stderr.strip()).partition("\n")[0]
-            if NO_CREDENTIALS not in said:
-                self._note(f"{program} failed with exit code {done.returncode}: {said}")
+            message = (done.stdout.strip() or done.stderr.strip()).partition("\n")[0]
+            if NO_CREDENTIALS not in message:
+                self._note(f"{program} failed with exit code {done.returncode}: {message}")
             return None
         if (login := helper_login(done.stdout)) is None:
             self._note(f"{program} did not return credentials")

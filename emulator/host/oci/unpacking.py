@@ -1,7 +1,7 @@
-"""Unpacks a layer into a folder, as overlayfs mounts it.
+"""Unpacks a layer into a directory that overlayfs can mount.
 
-Without privileges one user owns all files, whatever the archive says.  Extended attributes are left
-out: they give capabilities, which no program gets here, or speak to overlayfs.
+Without privileges one user owns all files, regardless of the archive.  Extended attributes are
+skipped: they either grant capabilities, which no program gets here, or control overlayfs.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MAX_LAYER_BYTES: Final = 64 * 1024**3
 # A layer with all of TeX Live has 250,000.
 MAX_ENTRIES: Final = 2_000_000
 # Bytes that are copied at once.
-PIECE: Final = 1 << 20
+CHUNK_BYTES: Final = 1 << 20
 # tarfile copies its whole buffer for each header.
 TAR_BUFFER: Final = 1 << 16
 GZIP: Final = b"\x1f\x8b"
@@ -70,14 +70,14 @@ class Hashed(io.RawIOBase):
 
     def drain(self) -> str:
         """Read the rest, and return the digest of the whole."""
-        while self.read(PIECE):
+        while self.read(CHUNK_BYTES):
             pass
         return self.digest
 
 
 def decompressed(source: IO[bytes]) -> IO[bytes]:
     """The archive in a stream, told by its first bytes: media types are not always right."""
-    buffered = io.BufferedReader(cast("io.RawIOBase", source), PIECE)
+    buffered = io.BufferedReader(cast("io.RawIOBase", source), CHUNK_BYTES)
     return decompressor(buffered.peek(len(ZSTD)), buffered)
 
 
@@ -261,7 +261,7 @@ class _Extraction:
             source = self._archive.extractfile(member)
             assert source is not None, "a regular file has content"
             with open(where, "xb") as file:
-                shutil.copyfileobj(source, file, PIECE)
+                shutil.copyfileobj(source, file, CHUNK_BYTES)
         self._set(where, _Attributes.of(member))
 
     def _set(self, where: str, attributes: _Attributes) -> None:

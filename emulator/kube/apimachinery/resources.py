@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.shapes import Shapes
 
-    class Lookup(Protocol):
+    class Lister(Protocol):
         """Finds other stored objects, which are not to be changed."""
 
         def __call__(self, resource: ResourceType, namespace: str, name: str) -> Obj | None: ...
@@ -148,7 +148,7 @@ class Strategy(NamedTuple):
     immutable: tuple[Immutable, ...] = ()
     # Completes or refuses (StatusError 403) a new object by looking at others, as the default
     # admission plug-ins do.
-    admit: Callable[[Obj, Lookup, random.Random], None] = _nothing
+    admit: Callable[[Obj, Lister, random.Random], None] = _nothing
     # (new object, user): writes who has asked for it.
     note_user: Callable[[Obj, Obj], None] | None = None
     # Whether a schema defines the kind: nulls may be values, and a status has to fulfil it, too.

@@ -52,12 +52,12 @@ class RegistryWithStore(ImageRegistry):
 
     _own_images = "'podwire images load' adds your own images"
 
-    def __init__(self, modules: Iterable[str], store: ImageStore, *, asks_registries: bool) -> None:
+    def __init__(self, modules: Iterable[str], store: ImageStore, *, uses_registries: bool) -> None:
         """Images that are not built in come from the local Docker or Podman, or from registries."""
         super().__init__(modules)
         self._store = store
-        self._asks_registries = asks_registries
-        self.pulls = asks_registries or bool(engines())
+        self._uses_registries = uses_registries
+        self.pulls = uses_registries or bool(engines())
 
     def resolve(self, name: str) -> PulledImage:
         """Return the image; raises UsageError for a malformed name, else ImageNotFoundError."""
@@ -77,7 +77,7 @@ class RegistryWithStore(ImageRegistry):
     async def _pull(self, name: str, logins: Sequence[str]) -> None:
         """Pull in a process of its own, which ends with this task."""
         folder = self._store.folder
-        sources = "registry" if self._asks_registries else "local"
+        sources = "registry" if self._uses_registries else "local"
         words = (PLACE, os.fspath(folder), name, os.fspath(folder.parent), sources)
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-c", PROGRAM, *words),
@@ -87,12 +87,12 @@ class RegistryWithStore(ImageRegistry):
         )
         try:
             # Arguments could be read by every user of the machine.
-            said, failure = await process.communicate(json.dumps([*logins]).encode())
+            output, failure = await process.communicate(json.dumps([*logins]).encode())
         finally:
             if process.returncode is None:
                 process.kill()
-        if said:
-            is_missing, text = json.loads(said)
+        if output:
+            is_missing, text = json.loads(output)
             raise (ImageNotFoundError if is_missing else PullError)(text)
         if process.returncode:
             last = failure.decode(errors="replace").strip().rpartition("\n")[2]
@@ -115,7 +115,7 @@ class KindRegistry(RegistryWithStore):
     _own_images = "'podwire kind load' adds your own images to this cluster"
 
     def __init__(self, modules: Iterable[str], store: ImageStore) -> None:
-        super().__init__(modules, store, asks_registries=False)
+        super().__init__(modules, store, uses_registries=False)
         self.pulls = False  # kind's nodes cannot see the images of the host's Docker
 
     def resolve(self, name: str) -> PulledImage:

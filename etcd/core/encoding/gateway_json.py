@@ -114,7 +114,7 @@ def _scalar(field: _Field, value: Value) -> Any:
 def _integer(value: Value, go_type: str, low: int, high: int) -> int:
     if isinstance(value, str):
         # jsonpb removes the quotes and parses the rest.
-        value = gojson.whole(value.encode("utf-8", "replace"))
+        value = gojson.parse_document(value.encode("utf-8", "replace"))
         if value is None:
             return 0
     if not isinstance(value, Number):

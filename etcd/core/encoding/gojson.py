@@ -231,7 +231,7 @@ def tree(text: bytes) -> Value:
     return value
 
 
-def whole(text: bytes) -> Value:
+def parse_document(text: bytes) -> Value:
     """Return the one value a text holds, as Go's Unmarshal does; GoJsonError for anything else."""
     scanner = Scanner(text)
     try:

@@ -235,15 +235,15 @@ class Http2Sender:
         queue = stream.queue
         had_data = bool(queue)
         while queue:
-            room = min(self._send_window, stream.send_window, self._peer_frame_bytes)
-            if room <= 0:
+            available = min(self._send_window, stream.send_window, self._peer_frame_bytes)
+            if available <= 0:
                 self._blocked[stream_id] = None
                 return
             chunk = queue[0]
-            if len(chunk) > room:
+            if len(chunk) > available:
                 chunk = memoryview(chunk)
-                queue[0] = chunk[room:]
-                chunk = chunk[:room]
+                queue[0] = chunk[available:]
+                chunk = chunk[:available]
             else:
                 queue.popleft()
             size = len(chunk)

@@ -50,7 +50,7 @@ async def test_checks_say_what_they_found(
     path: str, error: Exception | None, status: int, text: str
 ) -> None:
     parts = path.partition("?")[0].strip("/").split("/")
-    found = await health.answer(
+    found = await health.serve(
         Request.from_http(make_mocked_request("GET", path)), parts, Etcd(error)
     )  # type: ignore[arg-type]
     assert (found.status, found.text) == (status, text)

@@ -12,7 +12,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestServer
 from yarl import URL
 
-from podwire.agents.apiserver.proxy.httpproxy import pass_on
+from podwire.agents.apiserver.proxy.httpproxy import forward
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ async def test_an_answer_that_breaks_off_is_an_error_while_none_of_it_is_sent(ki
         async def serve(request: web.BaseRequest) -> web.StreamResponse:
             behind = Behind("/proxy", "pod:80", "api")
             try:
-                return await pass_on(request, session, url, (), behind=behind)
+                return await forward(request, session, url, (), behind=behind)
             except aiohttp.ClientError as error:
                 return web.Response(status=503, text=str(error))
 

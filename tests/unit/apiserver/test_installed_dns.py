@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.agents.apiserver.inside import InsideAccess
-from podwire.agents.apiserver.registry.installed_dns import gives_way, inherit_address
+from podwire.agents.apiserver.registry.installed_dns import inherit_address, is_replaced_by
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import SERVICES
@@ -40,8 +40,8 @@ def service(name: str, namespace: str, **spec: str) -> dict[str, dict[str, str]]
     ],
 )
 def test_the_installed_service_gives_way(new: dict[str, dict[str, str]], takes_place: bool) -> None:
-    assert gives_way(INSTALLED, new, new["metadata"]["namespace"]) == takes_place
-    assert not gives_way(None, new, "kube-system")
+    assert is_replaced_by(INSTALLED, new, new["metadata"]["namespace"]) == takes_place
+    assert not is_replaced_by(None, new, "kube-system")
 
 
 def test_a_service_of_the_same_name_gets_the_address() -> None:

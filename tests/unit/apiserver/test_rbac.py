@@ -8,7 +8,7 @@ import pytest
 
 from podwire.agents.apiserver.config import UserInfo
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens, component_token
-from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, refusal
+from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import (
     cluster_role_bindings,
     cluster_roles,
@@ -94,13 +94,13 @@ def test_a_request_wants(method: str, path: str, said: str) -> None:
 
 def test_refusals_have_upstreams_words() -> None:
     asked = Attributes("get", "apps", "deployments", "scale", "web", "red")
-    error = refusal(JANE, asked, "RBAC: x")
+    error = forbidden_error(JANE, asked, "RBAC: x")
     assert error.message == (
         'deployments.apps "web" is forbidden: User "jane" cannot get resource "deployments/scale" '
         'in API group "apps" in the namespace "red": RBAC: x'
     )
     assert error.details == {"name": "web", "group": "apps", "kind": "deployments"}
-    path = refusal(UserInfo("<b>"), Attributes("get", path="/metrics"))
+    path = forbidden_error(UserInfo("<b>"), Attributes("get", path="/metrics"))
     assert path.message == 'forbidden: User "&lt;b&gt;" cannot get path "/metrics"'
 
 

@@ -16,7 +16,7 @@ from podwire.agents.bird.core.net import Afi, Net, parse_address
 from podwire.agents.bird.core.snapshot import routes
 from podwire.agents.bird.ctl.core.command import Symbols, parse
 from podwire.agents.bird.ctl.core.engine import Engine, Session
-from podwire.agents.bird.ctl.core.expression import holds, parse_expression
+from podwire.agents.bird.ctl.core.expression import matches, parse_expression
 from podwire.agents.bird.ctl.core.lexer import Tokens
 from podwire.agents.bird.ctl.core.reply import CommandError, Dialect, Line, frame
 from podwire.agents.bird.ctl.core.show_routes import show_route
@@ -236,7 +236,7 @@ def test_conditions_on_communities_of_all_kinds(condition: str, fulfilled: bool)
         large_communities=bytes.fromhex("0000fc000000000100000002"),
     )
     expression = parse_expression(Tokens(condition, Dialect.BIRD1, lambda _: False))
-    assert holds(expression, replace(route, attrs=attrs)) is fulfilled
+    assert matches(expression, replace(route, attrs=attrs)) is fulfilled
 
 
 # -- commands --------------------------------------------------------------------------------------

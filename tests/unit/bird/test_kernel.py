@@ -341,9 +341,9 @@ def test_a_route_rejected_by_the_kernel_is_dropped_with_its_network() -> None:
     peer.send(UPDATE, update(attributes("10.10.95.205"), net))
     kernel = peer.speaker.local.kernel
     assert kernel is not None
-    assert net in kernel.refused
+    assert net in kernel.rejected
     peer.send(UPDATE, update(b"", b"", withdrawn=net))
-    assert net not in kernel.refused
+    assert net not in kernel.rejected
 
 
 def test_a_next_hop_changed_during_a_feed_applies_to_the_remaining_routes(

@@ -43,7 +43,7 @@ class Reply:
 
     send_durable = send
 
-    def answer(self, payload: bytes) -> None:
+    def respond(self, payload: bytes) -> None:
         self.send(payload)
         self.finish()
 

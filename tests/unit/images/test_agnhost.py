@@ -170,7 +170,7 @@ def check(server: HealthConnection, path: str, service: str) -> tuple[int | None
     for _ in range(3):
         server.receive_data(client.data_to_send(), now=0.0)
         for event in client.receive_data(server.data_to_send(), now=0.0):
-            if isinstance(event, DataReceived) and (message := grpc.whole_message(event.data)):
+            if isinstance(event, DataReceived) and (message := grpc.single_message(event.data)):
                 status = HealthCheckResponse.FromString(message).status
             elif isinstance(event, HeadersReceived):
                 ended = grpc.parse_status(event.headers) or ended

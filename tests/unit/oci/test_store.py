@@ -99,9 +99,9 @@ def test_a_damaged_record_costs_only_its_image(
     kept = add(store, "kept:1")
     (store.folder / "names" / "docker.io%library%lost:1").write_bytes(content)
     assert main(["images"]) == 0
-    said = capsys.readouterr()
-    assert "kept:1" in said.out
-    assert "lost:1 is damaged" in said.err
+    output = capsys.readouterr()
+    assert "kept:1" in output.out
+    assert "lost:1 is damaged" in output.err
     assert store.find(Reference.parse("lost:1")) is None
     assert store.remove(Reference.parse("lost:1"))
     assert (store.images(), store.damaged()) == ([kept], [])
@@ -153,7 +153,7 @@ def test_a_repeated_layer_is_mounted_once(store: ImageStore) -> None:
 
 
 def test_a_loaded_image_wins_over_the_built_in_one(store: ImageStore) -> None:
-    registry = RegistryWithStore(image_modules(), store, asks_registries=False)
+    registry = RegistryWithStore(image_modules(), store, uses_registries=False)
     built_in = registry.resolve("redis:7")
     found = add(store, "redis:7")
     loaded = registry.resolve("docker.io/redis:7")

@@ -1,1 +1,1 @@
-"""What admission decides by, without I/O."""
+"""Admission logic without I/O."""

@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicies and match conditions: their expressions, compiled and asked.
+"""Compiles and evaluates ValidatingAdmissionPolicies and match conditions.
 
 Source: k8s.io/apiserver/pkg/admission/plugin/{policy/validating,webhook/matchconditions}.
 """
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413}
 
 
-class Refusal(NamedTuple):
+class Denial(NamedTuple):
     """A validation that is not fulfilled."""
 
     message: str
@@ -77,7 +77,7 @@ def conditions_fit(conditions: Iterable[Obj], names: Obj) -> bool:
     return True
 
 
-def refusals(policy: Obj, names: Obj) -> list[Refusal]:
+def refusals(policy: Obj, names: Obj) -> list[Denial]:
     """What a policy has against a request; ``names`` are the variables of its expressions."""
     spec = policy.get("spec") or {}
     fails = spec.get("failurePolicy") != "Ignore"
@@ -85,11 +85,11 @@ def refusals(policy: Obj, names: Obj) -> list[Refusal]:
         if not conditions_fit(items(spec, "matchConditions"), names):
             return []
     except ConditionError as error:
-        return [Refusal(str(error))] if fails else []
+        return [Denial(str(error))] if fails else []
     given, budget = variables_of(spec), Budget()
     names = dict(names)
     names["variables"] = Variables(given, names, budget)
-    found: list[Refusal] = []
+    found: list[Denial] = []
     for validation in items(spec, "validations"):
         expression = str(validation.get("expression") or "").strip()
         try:
@@ -98,11 +98,11 @@ def refusals(policy: Obj, names: Obj) -> list[Refusal]:
         except (CelError, TooMuchWorkError) as error:
             if fails:
                 text = f"expression '{expression}' resulted in error: {error}"
-                found.append(Refusal(text))
+                found.append(Denial(text))
             continue
         text = _message(validation, names, budget, given) or str(validation.get("message") or "")
         reason = str(validation.get("reason") or "Invalid")
-        found.append(Refusal(text.strip() or f"failed expression: {expression}", reason))
+        found.append(Denial(text.strip() or f"failed expression: {expression}", reason))
     return found
 
 
@@ -119,12 +119,14 @@ def _message(
     return "" if "\n" in text or len(text) > MAX_MESSAGE else text
 
 
-def refused(request: AdmissionRequest, policy: str, binding: str, refusal: Refusal) -> StatusError:
+def denied_error(
+    request: AdmissionRequest, policy: str, binding: str, denial: Denial
+) -> StatusError:
     """The answer to a request that a policy denies."""
     by = f"ValidatingAdmissionPolicy '{policy}'"
     by += f" with binding '{binding}'" if binding else ""
-    text = f"{by} denied request: {refusal.message}"
-    resource, reason = request.resource, refusal.reason or "Invalid"
+    text = f"{by} denied request: {denial.message}"
+    resource, reason = request.resource, denial.reason or "Invalid"
     error = forbidden(resource.plural, resource.group, request.name, text)
     details = {**(error.details or {}), "causes": [{"message": text}]}
     return StatusError(_CODES.get(reason, 422), reason, error.message, details)

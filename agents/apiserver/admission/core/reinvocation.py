@@ -1,6 +1,6 @@
-"""Who is asked once more because somebody after him has changed the object.
+"""Tracks which mutating plug-ins run again because a later one changed the object.
 
-Policies and webhooks have one of these each for a request, which goes past them twice at most.
+Each request has one tracker for policies and one for webhooks, and makes at most two passes.
 
 Source: k8s.io/apiserver/pkg/admission/plugin/{policy,webhook}/mutating/reinvocationcontext.go.
 """
@@ -20,14 +20,14 @@ class Reinvocation:
 
     def __init__(self) -> None:
         self._is_repeat = False
-        self._asked: set[Hashable] = set()
+        self._invoked: set[Hashable] = set()
         self._due: set[Hashable] = set()
         self._left: Obj | None = None
 
     @property
     def wants_repeat(self) -> bool:
         """Whether somebody would be asked again, now or after a further change."""
-        return bool(self._due or self._asked)
+        return bool(self._due or self._invoked)
 
     def begin(self, obj: Obj | None) -> None:
         """The object arrives."""
@@ -38,14 +38,14 @@ class Reinvocation:
         """Whether to ask: everybody at first, then those who want to see later changes."""
         return not self._is_repeat or key in self._due
 
-    def note_asked(self, key: Hashable) -> None:
+    def mark_invoked(self, key: Hashable) -> None:
         """Somebody who wants to see later changes was asked."""
-        self._asked.add(key)
+        self._invoked.add(key)
 
     def note_change(self) -> None:
         """The object is no longer what those who were asked have seen."""
-        self._due |= self._asked
-        self._asked.clear()
+        self._due |= self._invoked
+        self._invoked.clear()
 
     def end(self, obj: Obj | None) -> None:
         """The object goes on to others."""

@@ -1,4 +1,4 @@
-"""A request as admission sees it, and the rules that say which requests are meant."""
+"""Admission requests, and the rules and selectors that match them."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class AdmissionRequest(NamedTuple):
         return self.resource.group == GROUP
 
 
-class Surroundings(Protocol):
+class AdmissionContext(Protocol):
     """What webhooks and policies need to know beside a request."""
 
     def versions(self, request: AdmissionRequest) -> list[str]:

@@ -1,4 +1,4 @@
-"""AdmissionReviews: what webhooks are asked, and what their answers mean.
+"""Builds AdmissionReviews for webhooks, and parses their responses.
 
 Source: k8s.io/apiserver/pkg/admission/plugin/webhook/{request,errors}.
 """
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Obj
 
 
-class InvalidAnswerError(Exception):
+class InvalidResponseError(Exception):
     """A webhook's answer that cannot be used; counts as a failed call."""
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """``patch`` are operations of RFC 6902."""
 
     allowed: bool
@@ -37,22 +37,22 @@ def review(request: AdmissionRequest, hook: Obj, version: str, uid: str) -> Obj:
     known = [each for each in items(hook, "admissionReviewVersions") if each in ("v1", "v1beta1")]
     if not known:
         text = "webhook does not accept known AdmissionReview versions (v1, v1beta1)"
-        raise InvalidAnswerError(f"could not create admission objects: {text}")
-    request_info = attributes(request, version, uid)
-    request_info["object"], request_info["oldObject"] = request.obj, request.old
+        raise InvalidResponseError(f"could not create admission objects: {text}")
+    body = attributes(request, version, uid)
+    body["object"], body["oldObject"] = request.obj, request.old
     return {
         "kind": "AdmissionReview",
         "apiVersion": f"admission.k8s.io/{known[0]}",
-        "request": request_info,
+        "request": body,
     }
 
 
-def read_answer(data: bytes, sent: Obj, *, mutates: bool) -> Answer:
+def read_response(data: bytes, sent: Obj, *, mutates: bool) -> Response:
     """Read a webhook's answer to a review; InvalidAnswerError."""
     try:
         body: Any = json.loads(data)
     except ValueError as error:
-        raise InvalidAnswerError(f"failed to call webhook: {error}") from None
+        raise InvalidResponseError(f"failed to call webhook: {error}") from None
     response = body.get("response") if isinstance(body, dict) else None
     if not isinstance(response, dict):
         raise _invalid("webhook response was absent")
@@ -70,11 +70,11 @@ def read_answer(data: bytes, sent: Obj, *, mutates: bool) -> Answer:
     warnings = tuple(str(each) for each in response.get("warnings") or ())
     result = response.get("status") or {}
     patch = _patch(response.get("patch")) if mutates else []
-    return Answer(bool(response.get("allowed")), dict(result), patch, warnings)
+    return Response(bool(response.get("allowed")), dict(result), patch, warnings)
 
 
-def _invalid(text: str) -> InvalidAnswerError:
-    return InvalidAnswerError(f"received invalid webhook response: {text}")
+def _invalid(text: str) -> InvalidResponseError:
+    return InvalidResponseError(f"received invalid webhook response: {text}")
 
 
 def _check_patch(response: Obj, *, mutates: bool) -> None:
@@ -88,7 +88,7 @@ def _check_patch(response: Obj, *, mutates: bool) -> None:
     elif kind is not None and not patch:
         raise _invalid("webhook returned response.patchType but not response.patch")
     elif kind not in (None, "JSONPatch"):
-        raise InvalidAnswerError(f'unsupported patch type "{kind}"')
+        raise InvalidResponseError(f'unsupported patch type "{kind}"')
 
 
 def _patch(text: Any) -> list[Obj]:

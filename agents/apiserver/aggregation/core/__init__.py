@@ -1,1 +1,1 @@
-"""What the aggregation layer decides; pure."""
+"""Logic of the aggregation layer, without I/O."""

@@ -1,4 +1,4 @@
-"""OpenAPI documents of extension servers: from version 2 to 3, and what one group has of them."""
+"""Converts extension servers' OpenAPI documents from v2 to v3, and extracts one group."""
 
 from __future__ import annotations
 
@@ -49,8 +49,8 @@ def _operations(item: Any) -> Obj:
         for body in (each["schema"] for each in given if "schema" in each):
             operation["requestBody"] = {"content": {each: {"schema": body} for each in media}}
         operation["responses"] = {
-            code: _response(answer, items(found, "produces"))
-            for code, answer in (found.get("responses") or {}).items()
+            code: _response(response, items(found, "produces"))
+            for code, response in (found.get("responses") or {}).items()
         }
         out[verb] = operation
     return out

@@ -1,1 +1,1 @@
-"""Decides requests by roles and bindings; pure."""
+"""Authorization logic without I/O."""

@@ -1,4 +1,4 @@
-"""What a request wants, in the terms of roles: a verb on a resource, or on a path.
+"""The authorization attributes of a request: a verb on a resource or on a path.
 
 Source: k8s.io/apiserver pkg/endpoints/request/requestinfo.go.
 """
@@ -98,11 +98,11 @@ def selected(selector: str, field: str) -> str:
     return ""
 
 
-def refusal(user: UserInfo, asked: Attributes, reason: str = "") -> StatusError:
+def forbidden_error(user: UserInfo, attributes: Attributes, reason: str = "") -> StatusError:
     """403 with upstream's words (responsewriters/errors.go)."""
-    text = f'User "{user.name}" cannot {asked.what}'.translate(_ESCAPES)
+    text = f'User "{user.name}" cannot {attributes.what}'.translate(_ESCAPES)
     if reason:
         text += f": {reason}"
-    if asked.path:
+    if attributes.path:
         return StatusError(403, "Forbidden", f"forbidden: {text}", {})
-    return forbidden(asked.resource, asked.group, asked.name, text)
+    return forbidden(attributes.resource, attributes.group, attributes.name, text)

@@ -1,4 +1,4 @@
-"""Acting as somebody else: ``kubectl --as``, ``--as-group`` and ``--as-uid``.
+"""Impersonation: ``kubectl --as``, ``--as-group`` and ``--as-uid``.
 
 Source: k8s.io/apiserver pkg/endpoints/filters/impersonation.go.
 """
@@ -86,10 +86,10 @@ def _of_user(name: str) -> Attributes:
     return Attributes("impersonate", "", "serviceaccounts", name=account[1], namespace=account[0])
 
 
-def _groups(name: str, asked: list[str]) -> tuple[str, ...]:
+def _groups(name: str, requested: list[str]) -> tuple[str, ...]:
     """The groups asked for, or those that a user has by his name."""
     account = account_of(name)
-    groups = tuple(asked) or (groups_of_account(account[0]) if account else ())
+    groups = tuple(requested) or (groups_of_account(account[0]) if account else ())
     if name == _ANONYMOUS:
         return groups if UNAUTHENTICATED in groups else (*groups, UNAUTHENTICATED)
     if AUTHENTICATED in groups or UNAUTHENTICATED in groups:

@@ -1,8 +1,9 @@
-"""What kubelets may do: all that is needed for the pods of their own node, and nothing else.
+"""The node authorizer: restricts a kubelet to the objects that its own pods need.
+
+Each decision scans the pods of one node.
 
 Sources: k8s.io/kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go,
-plugin/pkg/admission/noderestriction/admission.go.  A look at an object costs a look at the pods of
-one node.
+plugin/pkg/admission/noderestriction/admission.go.
 """
 
 from __future__ import annotations
@@ -72,15 +73,18 @@ class NodePods:
         )
 
 
-def foreign(node: str, asked: Attributes, pods: NodePods) -> str:
+def foreign(node: str, attributes: Attributes, pods: NodePods) -> str:
     """Why a kubelet may not change an object that all nodes may change, "" if it is its own."""
-    if asked.group or asked.verb in ("get", "list", "watch") or not asked.name:
+    if attributes.group or attributes.verb in ("get", "list", "watch") or not attributes.name:
         return ""
-    if asked.resource == "nodes" and asked.name != node:
-        return f'node "{node}" is not allowed to modify node "{asked.name}"'
-    if asked.resource != "pods" or pods.node_of(asked.namespace, asked.name) in (node, None):
+    if attributes.resource == "nodes" and attributes.name != node:
+        return f'node "{node}" is not allowed to modify node "{attributes.name}"'
+    if attributes.resource != "pods" or pods.node_of(attributes.namespace, attributes.name) in (
+        node,
+        None,
+    ):
         return ""
-    match asked.subresource:
+    match attributes.subresource:
         case "status":
             what = f'"{node}" can only update pod status for'
         case "eviction":
@@ -102,47 +106,47 @@ def foreign_creation(node: str, obj: Obj) -> str:
     return ""
 
 
-def decide_for_node(node: str, asked: Attributes, pods: NodePods) -> Decision:
+def decide_for_node(node: str, attributes: Attributes, pods: NodePods) -> Decision:
     """Whether the kubelet of ``node`` may do this."""
-    verb, name, subresource = asked.verb, asked.name, asked.subresource
-    refused = ""
-    match asked.group, asked.resource:
+    verb, name, subresource = attributes.verb, attributes.name, attributes.subresource
+    reason = ""
+    match attributes.group, attributes.resource:
         case "", "secrets" | "configmaps" if verb in ("get", "list", "watch"):
-            refused = _unrelated(node, asked, pods)
+            reason = _unrelated(node, attributes, pods)
         case "", "secrets" | "configmaps":
-            refused = "can only read resources of this type"
+            reason = "can only read resources of this type"
         case "", "persistentvolumeclaims" if subresource == "status":
-            refused = _unrelated(node, asked, pods)
+            reason = _unrelated(node, attributes, pods)
         case "", "persistentvolumeclaims" if verb != "get":
-            refused = "can only get individual resources of this type"
+            reason = "can only get individual resources of this type"
         case "", "persistentvolumeclaims":
-            refused = _unrelated(node, asked, pods)
+            reason = _unrelated(node, attributes, pods)
         case "", "serviceaccounts" if verb != "create" or not name:
-            refused = "can only create tokens for individual service accounts"
+            reason = "can only create tokens for individual service accounts"
         case "", "serviceaccounts":
-            refused = _unrelated(node, asked, pods)
-        case "coordination.k8s.io", "leases" if asked.namespace != _LEASES:
-            refused = f'can only access leases in the "{_LEASES}" system namespace'
+            reason = _unrelated(node, attributes, pods)
+        case "coordination.k8s.io", "leases" if attributes.namespace != _LEASES:
+            reason = f'can only access leases in the "{_LEASES}" system namespace'
         case "coordination.k8s.io", "leases" if verb != "create" and name != node:
-            refused = "can only access node lease with the same name as the requesting node"
+            reason = "can only access node lease with the same name as the requesting node"
         case "", "nodes" if verb in ("get", "list", "watch") and name != node:
             what = f"'{name}'" if name else "all nodes"
-            refused = f"node '{node}' cannot read {what}, only its own Node object"
+            reason = f"node '{node}' cannot read {what}, only its own Node object"
         case "", "pods" if verb in ("list", "watch") and not name:
-            if selected(asked.fields, "spec.nodeName") != node:
-                refused = "can only list/watch pods with spec.nodeName field selector"
+            if selected(attributes.fields, "spec.nodeName") != node:
+                reason = "can only list/watch pods with spec.nodeName field selector"
         case "", "pods" if verb in ("get", "list", "watch"):
-            refused = _unrelated(node, asked, pods)
-    if refused:
-        return Decision(False, refused)
-    return Decision(any(rule.allows(asked) for rule in NODE_RULES))
+            reason = _unrelated(node, attributes, pods)
+    if reason:
+        return Decision(False, reason)
+    return Decision(any(rule.allows(attributes) for rule in NODE_RULES))
 
 
-def _unrelated(node: str, asked: Attributes, pods: NodePods) -> str:
+def _unrelated(node: str, attributes: Attributes, pods: NodePods) -> str:
     """Why an object is not the node's business, "" if a pod there needs it."""
-    if not asked.name:
+    if not attributes.name:
         return "No Object name found"
-    if pods.need(node, asked.namespace, asked.resource, asked.name):
+    if pods.need(node, attributes.namespace, attributes.resource, attributes.name):
         return ""
     return f"no relationship found between node '{node}' and this object"
 

@@ -1,6 +1,7 @@
-"""All roles and bindings of a cluster, found by their subjects.
+"""The roles and bindings of a cluster, indexed by subject.
 
-A request costs a look at the bindings of its user and his groups, however many others there are.
+A decision examines only the bindings of the user and the user's groups.
+
 Sources: k8s.io/kubernetes pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac.
 """
 
@@ -131,20 +132,20 @@ class Policy:
         """The rules of a role, None if it does not exist."""
         return self._rules.get(role)
 
-    def find(self, user: UserInfo, asked: Attributes) -> Binding | None:
+    def find(self, user: UserInfo, attributes: Attributes) -> Binding | None:
         """The binding that allows a request, None if there is none."""
-        for binding in self._bindings_of(user, asked.namespace):
+        for binding in self._bindings_of(user, attributes.namespace):
             for rule in self._rules.get(binding.role, ()):
-                if rule.allows(asked):
+                if rule.allows(attributes):
                     return binding
         return None
 
-    def decide(self, user: UserInfo, asked: Attributes) -> Decision:
+    def decide(self, user: UserInfo, attributes: Attributes) -> Decision:
         """Whether a request is allowed, and why."""
-        binding = self.find(user, asked)
+        binding = self.find(user, attributes)
         if binding is not None:
             return Decision(True, binding.reason(user))
-        absent = self._absent(user, asked.namespace)
+        absent = self._absent(user, attributes.namespace)
         return Decision(False, f"RBAC: {absent}" if absent else "")
 
     def rules_of_user(self, user: UserInfo, namespace: str) -> tuple[list[Rule], str]:

@@ -1,4 +1,4 @@
-"""Answers to "may I?", "may she?", "what may I?" and "who am I?".
+"""Evaluates access reviews, rules reviews and SelfSubjectReviews.
 
 Source: k8s.io/kubernetes pkg/registry/authorization, pkg/apis/authorization/validation.
 """
@@ -27,7 +27,7 @@ _GROUP: Final = "authorization.k8s.io"
 
 def may_i(obj: Obj, user: UserInfo, decide: Decide) -> Obj:
     """The status of a SelfSubjectAccessReview; StatusError 422."""
-    return _answer(obj, user, decide, [])
+    return _status(obj, user, decide, [])
 
 
 def may_she(obj: Obj, decide: Decide) -> Obj:
@@ -38,10 +38,10 @@ def may_she(obj: Obj, decide: Decide) -> Obj:
         text = "at least one of user or group must be specified"
         found.append(fe.invalid("spec.user", spec.get("user") or "", text))
     if obj["kind"] == "LocalSubjectAccessReview":
-        place, asked = namespace_of(obj), dig(spec, "resourceAttributes", "namespace") or ""
-        if asked != place and "resourceAttributes" in spec:
+        place, requested = namespace_of(obj), dig(spec, "resourceAttributes", "namespace") or ""
+        if requested != place and "resourceAttributes" in spec:
             text = "must match metadata.namespace"
-            found.append(fe.invalid("spec.resourceAttributes.namespace", asked, text))
+            found.append(fe.invalid("spec.resourceAttributes.namespace", requested, text))
         if spec.get("nonResourceAttributes") is not None:
             text = "disallowed on this kind of request"
             shown = fe.Text(spec["nonResourceAttributes"])
@@ -49,10 +49,10 @@ def may_she(obj: Obj, decide: Decide) -> Obj:
     extra = tuple((key, tuple(each)) for key, each in (spec.get("extra") or {}).items())
     groups = tuple(map(str, items(spec, "groups")))
     user = UserInfo(str(spec.get("user") or ""), groups, str(spec.get("uid") or ""), extra)
-    return _answer(obj, user, decide, found)
+    return _status(obj, user, decide, found)
 
 
-def _answer(obj: Obj, user: UserInfo, decide: Decide, found: list[FieldError]) -> Obj:
+def _status(obj: Obj, user: UserInfo, decide: Decide, found: list[FieldError]) -> Obj:
     spec = obj.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is None and path is None:

@@ -1,4 +1,4 @@
-"""The rules of roles: what they allow, and which of them cover others.
+"""Policy rules: matching a request, and testing whether rules cover other rules.
 
 Sources: k8s.io/kubernetes pkg/apis/rbac/v1/evaluation_helpers.go, k8s.io/component-helpers
 auth/rbac/validation/policy_comparator.go.
@@ -38,16 +38,16 @@ class Rule(NamedTuple):
         """The same as an API object; empty lists are left out."""
         return {field: list(each) for field, each in zip(_FIELDS, self, strict=True) if each}
 
-    def allows(self, asked: Attributes) -> bool:
+    def allows(self, attributes: Attributes) -> bool:
         """Whether a request fits."""
-        if asked.verb not in self.verbs and ALL not in self.verbs:
+        if attributes.verb not in self.verbs and ALL not in self.verbs:
             return False
-        if asked.path:
-            return any(_url_covers(url, asked.path) for url in self.urls)
+        if attributes.path:
+            return any(_url_covers(url, attributes.path) for url in self.urls)
         return (
-            (asked.group in self.groups or ALL in self.groups)
-            and _has_resource(self.resources, asked.full_resource)
-            and (not self.names or asked.name in self.names)
+            (attributes.group in self.groups or ALL in self.groups)
+            and _has_resource(self.resources, attributes.full_resource)
+            and (not self.names or attributes.name in self.names)
         )
 
     def covers(self, part: Rule) -> bool:

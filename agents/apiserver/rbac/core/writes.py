@@ -1,4 +1,4 @@
-"""Who may write roles and bindings: nobody grants what he does not have himself.
+"""Prevents privilege escalation: users can grant only the permissions that they have.
 
 Sources: k8s.io/kubernetes pkg/registry/rbac/{escalation_check.go,*/policybased/storage.go}.
 """
@@ -44,10 +44,10 @@ def _meant(obj: Obj) -> Obj:
 def _check_role(policy: Policy, user: UserInfo, plural: str, new: Obj, old: Obj | None) -> None:
     # A request to create has no name in its path, so that resourceNames do not allow it.
     name = "" if old is None else name_of(old)
-    asked = Attributes("escalate", GROUP, plural, name=name, namespace=namespace_of(new))
-    if policy.find(user, asked) is not None:
+    attributes = Attributes("escalate", GROUP, plural, name=name, namespace=namespace_of(new))
+    if policy.find(user, attributes) is not None:
         return
-    _refuse_more(policy, user, plural, new, rules_of(new))
+    _reject_escalation(policy, user, plural, new, rules_of(new))
     if new.get("aggregationRule") or (old or {}).get("aggregationRule"):
         held, _ = policy.rules_of_user(user, "")
         if missing(held, EVERYTHING):
@@ -61,16 +61,16 @@ def _check_binding(policy: Policy, user: UserInfo, plural: str, new: Obj) -> Non
     if role.kind not in ("Role", "ClusterRole"):
         return  # The validation refuses it.
     of_role = f"{role.kind.lower()}s"
-    asked = Attributes("bind", GROUP, of_role, name=role.name, namespace=binding.namespace)
-    if policy.find(user, asked) is not None:
+    attributes = Attributes("bind", GROUP, of_role, name=role.name, namespace=binding.namespace)
+    if policy.find(user, attributes) is not None:
         return
     rules = policy.rules(role)
     if rules is None:
         raise errors.not_found(of_role, GROUP, role.name)
-    _refuse_more(policy, user, plural, new, rules)
+    _reject_escalation(policy, user, plural, new, rules)
 
 
-def _refuse_more(
+def _reject_escalation(
     policy: Policy, user: UserInfo, plural: str, new: Obj, rules: Iterable[Rule]
 ) -> None:
     held, absent = policy.rules_of_user(user, namespace_of(new))

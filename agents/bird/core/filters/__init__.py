@@ -1,1 +1,1 @@
-"""BIRD's filters as typed trees, and how they are run."""
+"""BIRD's filters as typed syntax trees, and their evaluation."""

@@ -1,8 +1,8 @@
-"""Evaluates filters, once for each set of attributes as far as the prefix does not matter.
+"""Evaluates filters once per set of attributes, as far as the prefix is irrelevant.
 
-``specialise`` runs a filter with everything known but the network.  It returns a ``Verdict`` if no
-condition depended on the network, else a ``Branch`` whose two sides are evaluated when the first
-route needs them.  So a message's thousand prefixes with one set of attributes cost one run.
+``specialise`` runs a filter with everything known except the network.  It returns a ``Verdict`` if
+no condition depends on the network, and otherwise a ``Branch`` whose sides are evaluated lazily.  A
+thousand prefixes with the same attributes therefore cost one run.
 """
 
 from __future__ import annotations

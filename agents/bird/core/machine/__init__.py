@@ -1,1 +1,1 @@
-"""The protocols for this machine: kernel, direct, static, device."""
+"""The local protocols: kernel, direct, static and device."""

@@ -97,7 +97,7 @@ class KernelProtocol:
         # Our routes that should be in the kernel.
         self.installed: dict[bytes, KernelRoute] = {}
         # Routes the kernel refused, with the error; tried again with each scan.
-        self.refused: dict[bytes, str] = {}
+        self.rejected: dict[bytes, str] = {}
         self.trace: ExportTrace | None = None
         self._listener: Trace | None = None
         self._port = port
@@ -110,8 +110,10 @@ class KernelProtocol:
         self.channel.trace = self._listener = trace
         self.trace = None
         if trace is not None:
-            told = {k: path for k in self.installed if (path := self._table.best(k)) is not None}
-            self.trace = ExportTrace(trace, self._table.afi, told, with_ids=False)
+            exported = {
+                k: path for k in self.installed if (path := self._table.best(k)) is not None
+            }
+            self.trace = ExportTrace(trace, self._table.afi, exported, with_ids=False)
 
     @property
     def wants_all_paths(self) -> bool:
@@ -167,7 +169,7 @@ class KernelProtocol:
             self._write(key)
 
     def _write(self, key: bytes) -> None:
-        self.refused.pop(key, None)
+        self.rejected.pop(key, None)
         wanted = self.wanted(key)
         have = self.installed.get(key)
         stats = self.channel.stats
@@ -189,7 +191,7 @@ class KernelProtocol:
         try:
             self._port.replace(wanted)
         except UsageError as error:
-            self.refused[key] = str(error)
+            self.rejected[key] = str(error)
             self.installed.pop(key, None)
         else:
             self.installed[key] = wanted
@@ -202,7 +204,7 @@ class KernelProtocol:
             self._port.delete(route)
         except UsageError as error:
             # The next scan finds it again and removes it.
-            self.refused[key] = str(error)
+            self.rejected[key] = str(error)
 
     def wanted(self, key: bytes) -> KernelRoute | None:
         """The route the kernel should have for a network, None for none of ours."""
@@ -212,7 +214,7 @@ class KernelProtocol:
         best = paths[0]
         if best.channel is self.channel or best.channel.source is Source.DEVICE:
             # The kernel has its own route for each address.
-            self._trace_refused("rejected by protocol", key, best)
+            self._trace_rejected("rejected by protocol", key, best)
             return None
         net = Net.from_key(self._table.afi, key)
         stats = self.channel.stats
@@ -221,7 +223,7 @@ class KernelProtocol:
         first = self._filtered(net, key, best)
         if first is None:
             stats.exp_updates_filtered += 1
-            self._trace_refused("filtered out", key, best)
+            self._trace_rejected("filtered out", key, best)
             return None
         metric = first.krt_metric or 0
         if best.dest is not Dest.UNICAST:
@@ -242,9 +244,9 @@ class KernelProtocol:
             nexthops.sort(key=lambda w: (w.gateway, w.dev))
         return KernelRoute(net, Dest.UNICAST, tuple(nexthops), metric)
 
-    def _trace_refused(self, why: str, key: bytes, path: Path) -> None:
+    def _trace_rejected(self, why: str, key: bytes, path: Path) -> None:
         if self.trace is not None:
-            self.trace.refused(why, (key,), path)
+            self.trace.rejected(why, (key,), path)
 
     def _filtered(self, net: Net, key: bytes, path: Path) -> Attrs | None:
         verdict = self._table.filter_cache.of(self.config.export_filter, path, net.afi, key).verdict
@@ -297,7 +299,7 @@ class KernelProtocol:
         for key in [key for key in self.installed if key not in present]:
             del self.installed[key]
             self._dirty[key] = None
-        self._dirty.update(dict.fromkeys(self.refused))
+        self._dirty.update(dict.fromkeys(self.rejected))
 
     def _trace_scan(
         self, trace: Trace, alien: Mapping[bytes, Path], present: Mapping[bytes, KernelRoute]

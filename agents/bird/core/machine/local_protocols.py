@@ -138,7 +138,7 @@ class LocalProtocols:
             self._scanned_generation is None
             or self._scanned_generation != self._port.generation
             or self._traces
-            or (kernel is not None and (kernel.refused or kernel.held))
+            or (kernel is not None and (kernel.rejected or kernel.held))
         ):
             self.scan(now)
         else:

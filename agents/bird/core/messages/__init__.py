@@ -1,1 +1,1 @@
-"""BGP's messages and path attributes, to and from bytes."""
+"""Codecs for BGP messages and path attributes."""

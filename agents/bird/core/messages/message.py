@@ -1,6 +1,6 @@
 """BGP messages: header, OPEN, NOTIFICATION, KEEPALIVE, ROUTE-REFRESH (RFC 4271 §4, RFC 2918).
 
-``Framer`` cuts a byte stream into messages and checks the header; UPDATE is in ``update``.
+``Framer`` splits a byte stream into messages and checks the header; UPDATE is in ``update``.
 """
 
 from __future__ import annotations
@@ -200,8 +200,8 @@ class Notification(NamedTuple):
     def text(self) -> str:
         """BIRD's text, followed by the administrator's own if there is one."""
         words = error_text(self.code, self.subcode)
-        said = self.shutdown_text
-        return f'{words}: "{said}"' if said else words
+        reason = self.shutdown_text
+        return f'{words}: "{reason}"' if reason else words
 
     @property
     def shutdown_text(self) -> str:

@@ -1,4 +1,4 @@
-"""UPDATE: splitting one, and packing routes into as few as possible (RFC 4271 §4.3)."""
+"""Parses UPDATE messages, and packs routes into as few as possible (RFC 4271 §4.3)."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ def end_of_rib(afi: Afi) -> bytes:
     return message(UPDATE, b"\0\0" + len(unreach).to_bytes(2, "big") + unreach)
 
 
-def _chunks(keys: Sequence[bytes], room: int) -> list[bytes]:
-    """Join keys into blocks of at most ``room`` octets."""
+def _chunks(keys: Sequence[bytes], max_bytes: int) -> list[bytes]:
+    """Join keys into blocks of at most ``max_bytes`` octets."""
     longest = max(map(len, keys))
-    per_block = max(1, room // longest)
+    per_block = max(1, max_bytes // longest)
     return [b"".join(keys[at : at + per_block]) for at in range(0, len(keys), per_block)]
 
 
@@ -67,21 +67,21 @@ def announcements(
     """
     out: list[bytes] = []
     if afi is Afi.IPV4:
-        room = limit - HEADER_SIZE - _LENGTHS - len(attributes)
-        if room < 9:
+        max_bytes = limit - HEADER_SIZE - _LENGTHS - len(attributes)
+        if max_bytes < 9:
             return out
         head = b"\0\0" + len(attributes).to_bytes(2, "big") + attributes
         fixed = HEADER_SIZE + len(head)
-        for block in _chunks(keys, room):
+        for block in _chunks(keys, max_bytes):
             out.append(MARKER)
             out.append((fixed + len(block)).to_bytes(2, "big") + b"\x02" + head)
             out.append(block)
         return out
     reach = bytes((0, afi, SAFI_UNICAST, len(next_hop))) + next_hop + b"\0"
-    room = limit - HEADER_SIZE - _LENGTHS - len(attributes) - len(reach) - 4
-    if room < 21:
+    max_bytes = limit - HEADER_SIZE - _LENGTHS - len(attributes) - len(reach) - 4
+    if max_bytes < 21:
         return out
-    for block in _chunks(keys, room):
+    for block in _chunks(keys, max_bytes):
         blob = attribute(OPTIONAL, MP_REACH_NLRI, reach + block) + attributes
         out.append(message(UPDATE, b"\0\0" + len(blob).to_bytes(2, "big") + blob))
     return out

@@ -232,8 +232,8 @@ class BmpFeed:
             groups.setdefault(id(path), (path, []))[1].append(key)
         for path, keys in groups.values():
             block = encode(path.attrs, as4=as4, next_hop=afi is Afi.IPV4)
-            pieces = announcements(afi, block, path.attrs.next_hop, keys, MAX_MESSAGE)
-            for update in split(b"".join(pieces)):
+            messages = announcements(afi, block, path.attrs.next_hop, keys, MAX_MESSAGE)
+            for update in split(b"".join(messages)):
                 yield self._stored(name, session, update, path.learned_at)
         yield self._stored(name, session, end_of_rib(afi), self._speaker.now)
 

@@ -63,7 +63,7 @@ _OPTIONAL: Final = 0x80
 _MOST_ATTRIBUTES: Final = 0xFFFF - 40
 
 
-class Ends(NamedTuple):
+class Endpoints(NamedTuple):
     """Who a BGP4MP record is about: IPv4 addresses and AS numbers of both ends."""
 
     peer_as: int
@@ -81,23 +81,30 @@ def record(at: float, kind: int, subtype: int, body: bytes) -> bytes:
 
 
 def message_record(
-    at: float, ends: Ends, kind: int, body: bytes, *, received: bool, as4: bool, path_ids: bool
+    at: float,
+    endpoints: Endpoints,
+    kind: int,
+    body: bytes,
+    *,
+    received: bool,
+    as4: bool,
+    path_ids: bool,
 ) -> bytes:
     """One BGP message of a session; ``as4`` and ``path_ids`` are what the session agreed on."""
     subtype = MESSAGE_SUBTYPES[as4, not received, path_ids]
-    return record(at, BGP4MP_ET, subtype, _head(ends, wide=as4) + message(kind, body))
+    return record(at, BGP4MP_ET, subtype, _head(endpoints, wide=as4) + message(kind, body))
 
 
-def state_record(at: float, ends: Ends, old: State, new: State) -> bytes:
+def state_record(at: float, endpoints: Endpoints, old: State, new: State) -> bytes:
     """A session's state changed."""
-    body = _head(ends, wide=True) + struct.pack(">HH", STATES[old], STATES[new])
+    body = _head(endpoints, wide=True) + struct.pack(">HH", STATES[old], STATES[new])
     return record(at, BGP4MP_ET, STATE_CHANGE_AS4, body)
 
 
-def _head(ends: Ends, *, wide: bool) -> bytes:
-    asns = ends[:2] if wide else [asn if asn <= 0xFFFF else AS_TRANS for asn in ends[:2]]
+def _head(endpoints: Endpoints, *, wide: bool) -> bytes:
+    asns = endpoints[:2] if wide else [asn if asn <= 0xFFFF else AS_TRANS for asn in endpoints[:2]]
     numbers = struct.pack(">II" if wide else ">HH", *asns)
-    return numbers + struct.pack(">HHII", 0, Afi.IPV4, ends.peer_ip, ends.local_ip)
+    return numbers + struct.pack(">HHII", 0, Afi.IPV4, endpoints.peer_ip, endpoints.local_ip)
 
 
 def table_dump(speaker: Speaker, afi: Afi, at: float, epoch: float) -> Iterator[bytes]:
@@ -112,7 +119,7 @@ def table_dump(speaker: Speaker, afi: Afi, at: float, epoch: float) -> Iterator[
     yield record(at, TABLE_DUMP_V2, PEER_INDEX_TABLE, _peer_index(speaker, view))
     with_ids = any(afi in _receives_ids(speaker, name) for name in speaker.peers)
     subtype = (RIB_UNICAST_ADDPATH if with_ids else RIB_UNICAST)[afi]
-    piece: list[bytes] = []
+    chunk: list[bytes] = []
     for number, key in enumerate(list(table.routes)):
         paths = table.paths(key)
         if not paths:
@@ -122,11 +129,11 @@ def table_dump(speaker: Speaker, afi: Afi, at: float, epoch: float) -> Iterator[
             for path in paths[:MAX_ENTRIES]
         ]
         body = struct.pack(">I", number) + key + struct.pack(">H", len(entries)) + b"".join(entries)
-        piece.append(record(at, TABLE_DUMP_V2, subtype, body))
-        if len(piece) == SLICE:
-            yield b"".join(piece)
-            piece = []
-    yield b"".join(piece)
+        chunk.append(record(at, TABLE_DUMP_V2, subtype, body))
+        if len(chunk) == SLICE:
+            yield b"".join(chunk)
+            chunk = []
+    yield b"".join(chunk)
 
 
 def _receives_ids(speaker: Speaker, name: str) -> Sequence[Afi]:

@@ -1,10 +1,9 @@
-"""Adj-RIB-Out: the routes announced to one peer, and what is still to be sent.
+"""Adj-RIB-Out: the routes advertised to one peer, and the pending changes.
 
-Until ``pack_updates`` makes messages, announcements are grouped by attributes (BIRD's buckets) and
-withdrawals collected in one list, which is sent first.  That order would be wrong for a network
-that already has an announcement waiting, so such a change makes the messages first.  While the peer
-does not read, only the keys of changed networks are kept; their routes are looked up when it reads
-again.
+Until ``pack_updates`` builds messages, announcements are grouped by attributes (BIRD's buckets) and
+withdrawals are collected in one list, which is sent first.  That order would be wrong for a network
+with a pending announcement, so such a change builds the messages early.  While the peer is not
+reading, only the keys of changed networks are kept.
 """
 
 from __future__ import annotations
@@ -85,8 +84,8 @@ class BgpExporter:
         self.skips_nonclients = self._may_skip and trace is None
         self.trace = None
         if trace is not None:
-            told = self._exported_paths()
-            self.trace = ExportTrace(trace, self._table.afi, told, self.wants_all_paths)
+            exported = self._exported_paths()
+            self.trace = ExportTrace(trace, self._table.afi, exported, self.wants_all_paths)
             self.trace.is_feeding = bool(self._feed or self._after_feed)
 
     def _exported_paths(self) -> dict[bytes, Path]:
@@ -126,7 +125,7 @@ class BgpExporter:
         if after:
             self._after_feed.append(after)
         if self.trace is not None:
-            self.trace.feed_begins(self._feed_unread)
+            self.trace.begin_feed(self._feed_unread)
         self._on_change()
 
     def _all_networks(self) -> list[bytes]:
@@ -186,7 +185,7 @@ class BgpExporter:
             self._send(self._after_feed)
             self._after_feed = []
         if self.trace is not None and not self._feed:
-            self.trace.feed_ends()
+            self.trace.end_feed()
 
     def count_skipped(self) -> None:
         """Count the skipped routes in the statistics, as BIRD does."""
@@ -290,7 +289,7 @@ class BgpExporter:
 
     def path_ids_waiting(self, channel: RouteSource) -> Iterable[int]:
         """As ``rib.Exporter``."""
-        return (path_id for _, whose, path_id in self._dirty if whose is channel)
+        return (path_id for _, source, path_id in self._dirty if source is channel)
 
     def _has(self, key: bytes, path: Path) -> bool:
         entry = self._table.routes.get(key)
@@ -308,7 +307,7 @@ class BgpExporter:
         stats = self.channel.stats
         stats.exp_updates_received += len(keys)
         if not may_export(path, self.channel, self.context):
-            self._refuse(keys, path, head, forced)
+            self._reject(keys, path, head, forced)
             return
         if len(keys) == 1:
             table = self._table
@@ -338,11 +337,11 @@ class BgpExporter:
             else None
         )
 
-    def _refuse(self, keys: Sequence[bytes], path: Path, head: bytes, forced: bool) -> None:
+    def _reject(self, keys: Sequence[bytes], path: Path, head: bytes, forced: bool) -> None:
         """Withdraw routes that BGP's own rules do not let out."""
         self.channel.stats.exp_updates_rejected += len(keys)
         if self.trace is not None:
-            self.trace.refused("rejected by protocol", keys, path, again=forced)
+            self.trace.rejected("rejected by protocol", keys, path, again=forced)
         self._withdraw([head + key for key in keys] if head else keys)
 
     def _deliver(
@@ -356,7 +355,7 @@ class BgpExporter:
     ) -> None:
         """Announce routes with these attributes; None: the filter rejected them."""
         if attrs is None and self.trace is not None:
-            self.trace.refused("filtered out", keys, path, again=forced)
+            self.trace.rejected("filtered out", keys, path, again=forced)
         if head:
             keys = [head + key for key in keys]
         if attrs is None:
@@ -379,11 +378,11 @@ class BgpExporter:
         limit = self.config.export_limit
         if limit is not None and len(sent) + len(keys) > limit.count:
             new = [key for key in keys if key not in sent]
-            room = max(0, limit.count - len(sent))
-            if len(new) > room:
+            remaining = max(0, limit.count - len(sent))
+            if len(new) > remaining:
                 self.limit_hit = True
                 if limit.action is LimitAction.BLOCK:
-                    keys = [key for key in keys if key in sent] + new[:room]
+                    keys = [key for key in keys if key in sent] + new[:remaining]
                     if not keys:
                         return
         self.channel.stats.exp_updates_accepted += len(keys)

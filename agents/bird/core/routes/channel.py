@@ -1,7 +1,6 @@
-"""A protocol's channel to a table: the routes received, the import filter, statistics.
+"""A protocol's channel to a table: received routes, import filter and statistics.
 
-Everything received is kept as it came (BIRD's ``import table``), so a changed filter needs no
-ROUTE-REFRESH.
+Routes are kept unfiltered (BIRD's ``import table``), so a filter change needs no ROUTE-REFRESH.
 """
 
 from __future__ import annotations
@@ -157,7 +156,7 @@ class Channel:
             self.stats.imp_updates_filtered += len(keys)
             if self.trace is not None:
                 for key in keys:
-                    self.trace.import_refused("filtered out", self.afi, key, path)
+                    self.trace.import_rejected("filtered out", self.afi, key, path)
             done = self.table.update(self, path.path_id, keys, None)
             # The table handles a rejected route as a withdrawn one, as BIRD's does.
             self.stats.imp_withdraws_accepted += done.accepted
@@ -173,15 +172,15 @@ class Channel:
     def _add_to_table(self, keys: Sequence[bytes], path: Path) -> int:
         limit = self.import_limit
         if limit is not None:
-            refused = self._over_limit(limit, self.routes, path.path_id, keys, self._is_in_table)
-            if refused:
-                self.stats.imp_updates_ignored += len(refused)
-                self._forget(path.path_id, list(refused))
+            rejected = self._over_limit(limit, self.routes, path.path_id, keys, self._is_in_table)
+            if rejected:
+                self.stats.imp_updates_ignored += len(rejected)
+                self._forget(path.path_id, list(rejected))
                 if self.trace is not None:
                     for key in keys:
-                        if key in refused:
-                            self.trace.import_refused("ignored [limit]", self.afi, key, path)
-                keys = [key for key in keys if key not in refused]
+                        if key in rejected:
+                            self.trace.import_rejected("ignored [limit]", self.afi, key, path)
+                keys = [key for key in keys if key not in rejected]
                 if not keys:
                     return 0
         done = self.table.update(self, path.path_id, keys, path)
@@ -221,12 +220,12 @@ class Channel:
     def within_limits(self, path_id: int, keys: Sequence[bytes]) -> Sequence[bytes]:
         """The prefixes that the receive limit allows; sets ``limit_hit`` if there are too many."""
         limit = self.receive_limit or DEFAULT_RECEIVE_LIMIT
-        refused = self._over_limit(limit, len(self.received), path_id, keys, self._was_received)
-        if not refused:
+        rejected = self._over_limit(limit, len(self.received), path_id, keys, self._was_received)
+        if not rejected:
             return keys
-        self.stats.imp_updates_received += len(refused)
-        self.stats.imp_updates_invalid += len(refused)
-        return [key for key in keys if key not in refused]
+        self.stats.imp_updates_received += len(rejected)
+        self.stats.imp_updates_invalid += len(rejected)
+        return [key for key in keys if key not in rejected]
 
     def _over_limit(
         self,

@@ -235,4 +235,4 @@ class UpdateReceiver:
                 if channel.trace is not None:
                     for key in good:
                         if key not in within:
-                            channel.trace.import_refused("ignored [limit]", afi, key, path)
+                            channel.trace.import_rejected("ignored [limit]", afi, key, path)

@@ -1,1 +1,1 @@
-"""One neighbour: its state machine, connections, timers, errors and restarts."""
+"""The session with one neighbor: state machine, connections, timers, errors and restarts."""

@@ -1,7 +1,8 @@
-"""One TCP connection's session with a peer, sans IO.
+"""The BGP session of one TCP connection, without I/O.
 
-It executes the table in ``fsm.py``.  ``_transition`` is the only writer of ``state``.  If an action
-itself ended the connection (a refused OPEN, a collision), the table's next state does not apply.
+It executes the table in ``fsm.py``; only ``_transition`` writes ``state``.  If an action closes the
+connection (a rejected OPEN, a collision), the table's next state does not apply.
+
 Sources: RFC 4271 §6 and §8, RFC 6286, RFC 8654, RFC 9687, BIRD's proto/bgp/bgp.c.
 """
 
@@ -197,7 +198,7 @@ class Connection:
 
     def fail(self, error: BgpPeerError, *, now: float) -> None:
         """Send the error to the peer and end the connection."""
-        self._end_with(Notification(error.code, error.subcode, error.data), now)
+        self._close_with(Notification(error.code, error.subcode, error.data), now)
 
     def handle_timer(self, *, now: float) -> None:
         """Expire what is due."""
@@ -229,13 +230,13 @@ class Connection:
         if self.is_tapped:
             self._owner.message_passed(self, kind, body, False)
 
-    def send_encoded(self, pieces: list[bytes]) -> None:
+    def send_encoded(self, messages: list[bytes]) -> None:
         """Queue whole messages that may be in pieces (MARKER, head, block or complete)."""
-        self.out += pieces
-        if self.is_tapped and pieces:
+        self.out += messages
+        if self.is_tapped and messages:
             framer = Framer()
             framer.limit = MAX_EXTENDED_MESSAGE
-            framer.feed(b"".join(pieces))
+            framer.feed(b"".join(messages))
             for kind, body in framer.take():
                 self._owner.message_passed(self, kind, body, False)
 
@@ -275,13 +276,13 @@ class Connection:
                 State.OPEN_CONFIRM: 2,
                 State.ESTABLISHED: 3,
             }.get(self.state, 0)
-            self._end_with(Notification(FSM_ERROR, subcode), now)
+            self._close_with(Notification(FSM_ERROR, subcode), now)
 
     def _jitter(self, seconds: float) -> float:
         """75 to 100 % of a timer's value (RFC 4271 §10)."""
         return seconds * (1.0 - 0.25 * self._rng.random())
 
-    def _end_with(self, notification: Notification, now: float) -> None:
+    def _close_with(self, notification: Notification, now: float) -> None:
         self.send(NOTIFICATION, notification.body())
         cause = ConnectionEnd.COLLISION if notification[:2] == (CEASE, 7) else ConnectionEnd.SENT
         self._finish(cause, notification, "", now)
@@ -384,10 +385,10 @@ class Connection:
         self._owner.refresh_received(self, RouteRefresh.parse(body), now)
 
     def _hold_expired(self, now: float, _: object) -> None:
-        self._end_with(Notification(HOLD_TIMER_EXPIRED, 0), now)
+        self._close_with(Notification(HOLD_TIMER_EXPIRED, 0), now)
 
     def _send_hold_expired(self, now: float, _: object) -> None:
-        self._end_with(Notification(SEND_HOLD_TIMER_EXPIRED, 0), now)
+        self._close_with(Notification(SEND_HOLD_TIMER_EXPIRED, 0), now)
 
     def _notified(self, now: float, body: object) -> None:
         assert isinstance(body, bytes)

@@ -1,7 +1,6 @@
-"""The exchange of routes with a neighbour, over all its sessions.
+"""The exchange of routes with a neighbor, across all its sessions.
 
-Its routes stay in its channels when a session ends for a graceful restart; the exporters are made
-anew for each session.
+Routes stay in the channels during a graceful restart; each session gets new exporters.
 """
 
 from __future__ import annotations
@@ -266,6 +265,6 @@ class RouteExchange:
                 exporter.check_limit()
             if before.import_filter != after.import_filter:
                 channel.refilter(after.import_filter)
-            told = (before.export_filter, before.next_hop)
-            if exporter is not None and told != (after.export_filter, after.next_hop):
+            advertised = (before.export_filter, before.next_hop)
+            if exporter is not None and advertised != (after.export_filter, after.next_hop):
                 exporter.start_feed(forced=False)

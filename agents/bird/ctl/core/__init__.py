@@ -1,1 +1,1 @@
-"""The control socket's language: commands, expressions, replies."""
+"""The language of the control socket: commands, expressions and replies."""

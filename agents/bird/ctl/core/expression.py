@@ -111,7 +111,7 @@ def evaluate(expression: Expression, dialect: Dialect) -> str:
         raise CommandError(SYNTAX, f"filter preevaluation, line 1: {error}") from None
 
 
-def holds(expression: Expression, route: RouteInfo) -> bool:
+def matches(expression: Expression, route: RouteInfo) -> bool:
     """True if a route fulfils a condition; False if that cannot be evaluated for it."""
     try:
         return expression(route) is True

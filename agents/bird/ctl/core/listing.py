@@ -12,7 +12,7 @@ from podwire.agents.bird.core.routes.export import may_export
 from podwire.agents.bird.core.snapshot import route_info
 from podwire.agents.bird.core.states import ProtoState
 from podwire.agents.bird.ctl.core import reply
-from podwire.agents.bird.ctl.core.expression import holds
+from podwire.agents.bird.ctl.core.expression import matches
 from podwire.agents.bird.ctl.core.reply import DONE, CommandError, Dialect, Line, final
 from podwire.agents.bird.ctl.core.show_protocols import table_name
 from podwire.agents.bird.ctl.core.show_routes import show_route
@@ -58,7 +58,7 @@ class Listing:
         self._speaker = speaker
         self._command = command
         self._times = times
-        self._refused: dict[bytes, list[Path]] = {}
+        self._rejected: dict[bytes, list[Path]] = {}
         self._sources = (
             speaker.local.kernel.sources()
             if command.all and speaker.local.kernel is not None
@@ -190,13 +190,13 @@ class Listing:
             return self._longest(table, net)
         keys = list(table.routes)
         if self._command.filtered:
-            self._refused = self._all_refused(table.afi)
-            keys = list(dict.fromkeys((*keys, *self._refused)))
+            self._rejected = self._all_rejected(table.afi)
+            keys = list(dict.fromkeys((*keys, *self._rejected)))
         if len(keys) <= SORT_LIMIT:
             keys.sort(key=lambda key: Net.from_key(table.afi, key))
         return keys
 
-    def _all_refused(self, afi: Afi) -> dict[bytes, list[Path]]:
+    def _all_rejected(self, afi: Afi) -> dict[bytes, list[Path]]:
         """The routes that import filters rejected, by network."""
         found: dict[bytes, list[Path]] = {}
         for peer in self._speaker.peers.values():
@@ -230,15 +230,15 @@ class Listing:
             found = [route for route in found if route.protocol == command.protocol]
         if command.where is not None:
             where = command.where
-            found = [route for route in found if holds(where, route)]
+            found = [route for route in found if matches(where, route)]
         count.shown += len(found)
         return found
 
     def _filtered(self, key: bytes, net: Net, *, alone: bool) -> list[RouteInfo]:
         # BIRD keeps them in the table, so the first is shown as the best.
-        refused = self._refused.get(key, ())
+        rejected = self._rejected.get(key, ())
         return [
-            route_info(net, path, selected=alone and at == 0) for at, path in enumerate(refused)
+            route_info(net, path, selected=alone and at == 0) for at, path in enumerate(rejected)
         ]
 
     # -- export ------------------------------------------------------------------------------------

@@ -198,13 +198,13 @@ def show_static(routes: Iterable[tuple[StaticRoute, bool]], dialect: Dialect) ->
             between = " " if dialect is Dialect.BIRD1 else "\t"
             yield Line(STATIC, f"{route.net}{between}{_DESTS[route.dest]}")
             continue
-        way = f"via {format_address(route.via)}" if route.via else f"dev {route.dev}"
-        way += " (dormant)" if dormant else ""
+        target = f"via {format_address(route.via)}" if route.via else f"dev {route.dev}"
+        target += " (dormant)" if dormant else ""
         if dialect is Dialect.BIRD1:
-            yield Line(STATIC, f"{route.net} {way}")
+            yield Line(STATIC, f"{route.net} {target}")
         else:
             yield Line(STATIC, str(route.net))
-            yield Line(STATIC, f"\t{way}")
+            yield Line(STATIC, f"\t{target}")
 
 
 def show_symbols(names: Iterable[tuple[str, str]], word: str) -> Iterator[Line]:

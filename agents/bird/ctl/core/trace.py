@@ -56,7 +56,7 @@ class ProtocolTrace:
         name: str,
         flags: tuple[str, ...],
         dialect: Dialect,
-        say: Callable[[str], None],
+        write: Callable[[str], None],
         index_of: Callable[[str], int],
         *,
         is_static: bool,
@@ -65,14 +65,14 @@ class ProtocolTrace:
         self._name = name
         self._flags = frozenset(flags)
         self._dialect = dialect
-        self._say = say
+        self._write = write
         self._index_of = index_of
         # Static routes of BIRD 2 follow neighbours, not interfaces.
         self._follows_links = "interfaces" in flags and not (is_static and dialect is Dialect.BIRD2)
 
-    def _tell(self, flag: str, text: str) -> None:
+    def _log(self, flag: str, text: str) -> None:
         if flag in self._flags:
-            self._say(f"{self._name}: {text}")
+            self._write(f"{self._name}: {text}")
 
     # -- routes ------------------------------------------------------------------------------------
 
@@ -80,7 +80,7 @@ class ProtocolTrace:
         """As ``Trace``."""
         self._route("routes", ">", what, afi, key, path)
 
-    def import_refused(self, why: str, afi: Afi, key: bytes, path: Path) -> None:
+    def import_rejected(self, why: str, afi: Afi, key: bytes, path: Path) -> None:
         """As ``Trace``."""
         self._route("filters", ">", why, afi, key, path)
 
@@ -90,7 +90,7 @@ class ProtocolTrace:
         """As ``Trace``."""
         self._route("routes", "<", what, afi, key, path, several)
 
-    def export_refused(
+    def export_rejected(
         self, why: str, afi: Afi, key: bytes, path: Path, *, again: bool = False
     ) -> None:
         """As ``Trace``; in a repeated feed BIRD 1 also logs a removal, even without a route."""
@@ -114,9 +114,9 @@ class ProtocolTrace:
         if self._dialect is Dialect.BIRD2:
             ids = f"{self._private_id(path)}L {path.channel.tx_path_id(path.path_id)}G"
             dest = _DESTS.get(path.dest, "unicast")
-            self._say(f"{self._name}.{_CHANNELS[afi]} {arrow} {what} {net} {ids} {dest}")
+            self._write(f"{self._name}.{_CHANNELS[afi]} {arrow} {what} {net} {ids} {dest}")
         elif afi is Afi.IPV4:
-            self._say(f"{self._name} {arrow} {what} {net} {_via(path, several)}")
+            self._write(f"{self._name} {arrow} {what} {net} {_via(path, several)}")
 
     def _private_id(self, path: Path) -> int:
         if path.channel.source is Source.DEVICE and path.nexthops:
@@ -131,60 +131,60 @@ class ProtocolTrace:
         match proto_state:
             case ProtoState.START:
                 if not resumed:
-                    self._tell("states", "Starting")
-                self._tell("states", "State changed to start")
+                    self._log("states", "Starting")
+                self._log("states", "State changed to start")
                 if not resumed:
                     self.event("Started")
             case ProtoState.UP:
                 if old and not resumed:
-                    self._tell("states", "Connected to table master")
-                self._tell("states", f"State changed to {'feed' if old else 'up'}")
+                    self._log("states", "Connected to table master")
+                self._log("states", f"State changed to {'feed' if old else 'up'}")
             case ProtoState.FLUSH:
-                self._tell("states", "State changed to stop")
+                self._log("states", "State changed to stop")
             case ProtoState.DOWN:
                 self.event("Down")
                 if not old:
-                    self._tell("states", "State changed to flush")
-                self._tell("states", "State changed to down")
+                    self._log("states", "State changed to flush")
+                self._log("states", "State changed to down")
 
     def stopping(self) -> None:
         """As ``Trace``."""
-        self._tell("states", "Shutting down")
+        self._log("states", "Shutting down")
         self.event("Shutdown requested")
 
     def feeding(self) -> None:
         """As ``Trace``."""
         if self._dialect is Dialect.BIRD1:
-            self._tell("states", "State changed to feed")
+            self._log("states", "State changed to feed")
 
     def fed(self, afi: Afi) -> None:
         """As ``Trace``."""
         if self._dialect is Dialect.BIRD1 and afi is Afi.IPV4:
-            self._tell("states", "State changed to up")
+            self._log("states", "State changed to up")
 
     def switched(self, *, off: bool) -> None:
         """A protocol other than BGP begins to stop, or to start."""
         if off:
-            self._tell("states", "Shutting down")
-            self._tell("states", "State changed to flush")
+            self._log("states", "Shutting down")
+            self._log("states", "State changed to flush")
             return
-        self._tell("states", "Starting")
+        self._log("states", "Starting")
         if self._dialect is Dialect.BIRD1:
-            self._tell("states", "Connected to table master")
-            self._tell("states", "State changed to feed")
+            self._log("states", "Connected to table master")
+            self._log("states", "State changed to feed")
         else:
-            self._tell("states", "State changed to up")
+            self._log("states", "State changed to up")
 
     def settled(self, *, off: bool) -> None:
         """It has stopped, or started."""
         if off:
-            self._tell("states", "State changed to down")
+            self._log("states", "State changed to down")
         else:
             self.fed(Afi.IPV4)
 
     def event(self, text: str) -> None:
         """As ``Trace``."""
-        self._tell("events", text)
+        self._log("events", text)
 
     # -- packets -----------------------------------------------------------------------------------
 
@@ -193,7 +193,7 @@ class ProtocolTrace:
         if "packets" not in self._flags:
             return
         for text in self._received(kind, body) if received else self._sent(kind, body):
-            self._tell("packets", text)
+            self._log("packets", text)
 
     def _sent(self, kind: int, body: bytes) -> list[str]:
         match kind:
@@ -224,7 +224,7 @@ class ProtocolTrace:
         """As ``Trace``."""
         if what == "installing" and self._dialect is Dialect.BIRD1:
             what = "reinstalling"
-        self._tell("packets", f"{Net.from_key(Afi.IPV4, key)}: {what}")
+        self._log("packets", f"{Net.from_key(Afi.IPV4, key)}: {what}")
 
     def pruning(self) -> None:
         """As ``Trace``."""
@@ -235,7 +235,7 @@ class ProtocolTrace:
     def interface(self, name: str, what: str) -> None:
         """As ``Trace``."""
         if self._follows_links:
-            self._say(f"{self._name} < interface {name} {what}")
+            self._write(f"{self._name} < interface {name} {what}")
 
     def address(self, address: bytes, length: int, dev: str, *, first: bool, added: bool) -> None:
         """As ``Trace``."""
@@ -247,7 +247,7 @@ class ProtocolTrace:
         net = Net(afi, int.from_bytes(address, "big") >> shift << shift, length)
         word = "primary address" if old and first else "address"
         done = "added" if added else "removed"
-        self._say(f"{self._name} < {word} {net} on interface {dev} {done}")
+        self._write(f"{self._name} < {word} {net} on interface {dev} {done}")
 
 
 def _name(kind: int, body: bytes) -> str:

@@ -1,1 +1,1 @@
-"""What the documents and archives of images say, without I/O."""
+"""Parsers for image references, documents and archives, without I/O."""

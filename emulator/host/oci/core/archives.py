@@ -1,4 +1,4 @@
-"""Which images an archive has: of ``docker save`` and ``podman save``, or an OCI layout (pure)."""
+"""Lists the images in a ``docker save`` or ``podman save`` archive, or in an OCI layout."""
 
 from __future__ import annotations
 
@@ -180,8 +180,8 @@ def _from_manifest(read: Read, document: dict[str, Any], architecture: str) -> A
 def _names(descriptor: dict[str, Any]) -> tuple[str, ...]:
     notes = descriptor.get("annotations")
     names = [notes.get(key) for key in (FULL_NAME, NAME)] if isinstance(notes, dict) else []
-    whole = [name for name in names if isinstance(name, str) and (":" in name or "/" in name)]
-    return tuple(whole[:1])
+    qualified = [name for name in names if isinstance(name, str) and (":" in name or "/" in name)]
+    return tuple(qualified[:1])
 
 
 def blob_path(blob: Blob) -> str:

@@ -1,6 +1,6 @@
 """The JSON documents of an image: index, manifest and configuration.
 
-OCI's image format and Docker's second schema name the same things alike
+The OCI image format and Docker's schema 2 use the same field names
 (github.com/opencontainers/image-spec, github.com/distribution/distribution).
 """
 
@@ -178,7 +178,7 @@ class Config(NamedTuple):
             raise PlatformError(
                 f"the image is for {system}/{machine}, not for linux/{architecture}"
             )
-        asked = _section(document, "config", what)
+        section = _section(document, "config", what)
         layers = _texts(_section(document, "rootfs", what), "diff_ids", what)
         if len(layers) > MAX_LAYERS:
             raise ImageError(
@@ -186,15 +186,15 @@ class Config(NamedTuple):
             )
         for each in layers:
             Blob.parse({"digest": each}, f"{what}: a layer")
-        env = (each.partition("=") for each in _texts(asked, "Env", what))
+        env = (each.partition("=") for each in _texts(section, "Env", what))
         return cls(
             layers,
-            _texts(asked, "Entrypoint", what),
-            _texts(asked, "Cmd", what),
+            _texts(section, "Entrypoint", what),
+            _texts(section, "Cmd", what),
             tuple((name, value) for name, _, value in env if name),
-            _text(asked, "User", what),
-            _text(asked, "WorkingDir", what) or "/",
-            _text(asked, "StopSignal", what),
-            tuple(sorted(_section(asked, "Volumes", what))),
-            tuple(sorted(_section(asked, "ExposedPorts", what))),
+            _text(section, "User", what),
+            _text(section, "WorkingDir", what) or "/",
+            _text(section, "StopSignal", what),
+            tuple(sorted(_section(section, "Volumes", what))),
+            tuple(sorted(_section(section, "ExposedPorts", what))),
         )

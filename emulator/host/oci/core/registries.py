@@ -1,4 +1,4 @@
-"""How registries answer, and when a request is repeated (pure).
+"""Interprets registry responses, and decides when to retry a request.
 
 The distribution protocol is github.com/opencontainers/distribution-spec; tokens are as in
 github.com/distribution/distribution, docs/spec/auth.
@@ -67,8 +67,8 @@ def read_token(body: bytes) -> str:
 
 def retry_delay(failures: int, retry_after: str = "") -> float:
     """Return the seconds to wait before the next attempt."""
-    asked = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else 0.0
-    return min(MAX_DELAY_S, max(asked, FIRST_DELAY_S * 2.0 ** (failures - 1)))
+    requested = float(retry_after) if retry_after.isascii() and retry_after.isdigit() else 0.0
+    return min(MAX_DELAY_S, max(requested, FIRST_DELAY_S * 2.0 ** (failures - 1)))
 
 
 def redirect_target(url: str, location: str) -> str:
@@ -100,10 +100,10 @@ def complaint(status: int, reason: str, body: bytes) -> str:
     """The text of a refusal, with what the registry says itself."""
     try:
         errors = json.loads(body)["errors"]
-        said = "; ".join(f"{each['code'].lower()}: {each.get('message', '')}" for each in errors)
+        message = "; ".join(f"{each['code'].lower()}: {each.get('message', '')}" for each in errors)
     except (ValueError, KeyError, TypeError, AttributeError):
-        said = ""
+        message = ""
     if status in (401, 403):
         text = "pull access denied, repository does not exist or may require authorization"
-        return f"{text}: {said}" if said else text
-    return f"unexpected status: {status} {reason}" + (f": {said}" if said else "")
+        return f"{text}: {message}" if message else text
+    return f"unexpected status: {status} {reason}" + (f": {message}" if message else "")

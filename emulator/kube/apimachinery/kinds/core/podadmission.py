@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import random
 
     from podwire.emulator.kube.apimachinery.objects import Obj
-    from podwire.emulator.kube.apimachinery.resources import Lookup
+    from podwire.emulator.kube.apimachinery.resources import Lister
 
 # Where programs look for their service account (serviceaccount.DefaultAPITokenMountPath).
 TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -27,24 +27,24 @@ _TOKEN_SECONDS: Final = 3607
 _SUFFIX_LENGTH: Final = 5
 
 
-def admit_pod(pod: Obj, look: Lookup, rng: random.Random) -> None:
+def admit_pod(pod: Obj, lister: Lister, rng: random.Random) -> None:
     """Check and complete a new pod in place.  StatusError 403."""
-    _admit(pod, look, rng, from_secret=False)
+    _admit(pod, lister, rng, from_secret=False)
 
 
-def admit_pod_with_secret(pod: Obj, look: Lookup, rng: random.Random) -> None:
+def admit_pod_with_secret(pod: Obj, lister: Lister, rng: random.Random) -> None:
     """As until 2021, when a service account's token was in a Secret that pods mounted."""
-    _admit(pod, look, rng, from_secret=True)
+    _admit(pod, lister, rng, from_secret=True)
 
 
-def _admit(pod: Obj, look: Lookup, rng: random.Random, *, from_secret: bool) -> None:
+def _admit(pod: Obj, lister: Lister, rng: random.Random, *, from_secret: bool) -> None:
     """Check and complete a new pod in place.  StatusError 403.
 
     The account ``default`` is taken for granted: a controller makes it in every namespace.
     """
     spec, name, namespace = pod["spec"], name_of(pod), namespace_of(pod)
     account = spec.get("serviceAccountName") or "default"
-    found = look(SERVICE_ACCOUNT, namespace, account)
+    found = lister(SERVICE_ACCOUNT, namespace, account)
     if account != "default" and found is None:
         raise errors.forbidden(
             "pods", "", name,
@@ -55,19 +55,19 @@ def _admit(pod: Obj, look: Lookup, rng: random.Random, *, from_secret: bool) -> 
         spec["imagePullSecrets"] = [{**each} for each in secrets]
     secret = _token_secret(found) if from_secret else None
     _mount_token(pod, found, secret, rng)
-    _take_runtime_class(pod, look)
+    _take_runtime_class(pod, lister)
     if from_secret:
         spec.setdefault("priority", 0)
     else:
-        _set_priority(pod, look)
+        _set_priority(pod, lister)
 
 
-def _take_runtime_class(pod: Obj, look: Lookup) -> None:
+def _take_runtime_class(pod: Obj, lister: Lister) -> None:
     """What the pod's RuntimeClass adds; StatusError 403 if there is none of that name."""
     spec, wanted = pod["spec"], pod["spec"].get("runtimeClassName")
     if not wanted:
         return
-    found = look(RUNTIME_CLASS, "", wanted)
+    found = lister(RUNTIME_CLASS, "", wanted)
     if found is None:
         text = f'pod rejected: RuntimeClass "{wanted}" not found'
         raise errors.forbidden("pods", "", name_of(pod), text)
@@ -82,17 +82,17 @@ def _take_runtime_class(pod: Obj, look: Lookup) -> None:
         spec["tolerations"] = [*known, *more]
 
 
-def _set_priority(pod: Obj, look: Lookup) -> None:
+def _set_priority(pod: Obj, lister: Lister) -> None:
     """The priority of the pod's class, or of the default one."""
     spec, name = pod["spec"], name_of(pod)
     wanted = spec.get("priorityClassName")
     if wanted:
-        chosen = look(PRIORITY_CLASS, "", wanted)
+        chosen = lister(PRIORITY_CLASS, "", wanted)
         if chosen is None:
             text = f"no PriorityClass with name {wanted} was found"
             raise errors.forbidden("pods", "", name, text)
     else:
-        defaults = [each for each in look.all(PRIORITY_CLASS) if each.get("globalDefault")]
+        defaults = [each for each in lister.all(PRIORITY_CLASS) if each.get("globalDefault")]
         chosen = min(defaults, key=lambda each: int(each.get("value") or 0), default=None)
         if chosen is not None:
             spec["priorityClassName"] = name_of(chosen)

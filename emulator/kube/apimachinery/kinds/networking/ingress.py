@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Obj
-    from podwire.emulator.kube.apimachinery.resources import Lookup
+    from podwire.emulator.kube.apimachinery.resources import Lister
 
 _MAX_HOSTS: Final = 3
 # The name of the class before there was a field for it.
@@ -51,14 +51,14 @@ def _validate_create(obj: Obj) -> list[FieldError]:
     return [fe.invalid(f"annotations.{_CLASS_ANNOTATION}", named, text)]
 
 
-def _admit(obj: Obj, look: Lookup, _: random.Random) -> None:
+def _admit(obj: Obj, lister: Lister, _: random.Random) -> None:
     """Name the default class, as the admission plug-in DefaultIngressClass does."""
     annotations = dig(obj, "metadata", "annotations") or {}
     if dig(obj, "spec", "ingressClassName") is not None or _CLASS_ANNOTATION in annotations:
         return
     defaults = [
         each
-        for each in look.all(INGRESS_CLASS)
+        for each in lister.all(INGRESS_CLASS)
         if (dig(each, "metadata", "annotations") or {}).get(_IS_DEFAULT) == "true"
     ]
     # The newest, and of equally old ones the first by name.

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Obj
-    from podwire.emulator.kube.apimachinery.resources import Lookup
+    from podwire.emulator.kube.apimachinery.resources import Lister
 
 # HighestUserDefinablePriority
 MAX_VALUE: Final = 1_000_000_000
@@ -60,11 +60,11 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     return [fe.forbidden("value", "may not be changed in an update.")]
 
 
-def _admit(obj: Obj, look: Lookup, _: random.Random) -> None:
+def _admit(obj: Obj, lister: Lister, _: random.Random) -> None:
     """StatusError 403 for a second default class."""
     if not obj.get("globalDefault"):
         return
-    for other in look.all(KIND):
+    for other in lister.all(KIND):
         if other.get("globalDefault"):
             text = f"PriorityClass {name_of(other)} is already marked as default. "
             text += "Only one default can exist"
