@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.plan import API_PORT, ETCD_PORT
+from podwire.emulator.cluster.virtual.plan import ETCD_HOST
 from podwire.emulator.cluster.virtual.simulated import start_nodes
-from podwire.emulator.cluster.virtual.simulated_servers import API_PORT, ETCD, ETCD_PORT
 from podwire.emulator.compare import counters
 from podwire.emulator.compare.cluster import Pod, Traffic
 from podwire.emulator.compare.story import play
@@ -66,7 +67,7 @@ def play_in_virtual_time(
                 within_s=READY_WITHIN_S,
             )
             await network.prepare_comparison(
-                f"http://{ETCD}:{ETCD_PORT}",
+                f"http://{ETCD_HOST}:{ETCD_PORT}",
                 [node.name for node in started],
                 world.clock,
                 world.rng("resources"),
@@ -145,7 +146,10 @@ class _VirtualCluster:
 
     async def withdraw(self, pod: Pod) -> bool:
         return await self._network.withdraw_subnet(
-            f"http://{ETCD}:{ETCD_PORT}", pod.ip, self._world.clock, self._world.rng("withdraw")
+            f"http://{ETCD_HOST}:{ETCD_PORT}",
+            pod.ip,
+            self._world.clock,
+            self._world.rng("withdraw"),
         )
 
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import os
 import secrets
 from typing import TYPE_CHECKING, Any, Literal, Self
@@ -48,14 +49,28 @@ class ClusterLife:
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         self.name = name or f"test-{secrets.token_hex(4)}"
-        options = {"nodes": nodes, "network": network, "era": era, "clients": clients}
+        self._file, self._dns = file, dns
         self._machines: Machines
         if time == "virtual":
+            from podwire.emulator.cluster.spec.cluster_file import load_spec
             from podwire.emulator.testing.backends.virtual import Simulated
 
-            text = None if file is None else read_text_file(os.fspath(file))
-            self._machines = Simulated(text, {**options, "rbac": rbac, "zones": zones}, dns=dns)
-        else:
+            # The same overrides as the options of ``podwire up`` below.
+            spec = load_spec(
+                self._file_text(),
+                name=name,
+                nodes=nodes,
+                network=network,
+                era=era,
+                clients=clients,
+                zones=zones,
+                dns=None if dns else False,
+                rbac=rbac,
+                control_traffic="host" if file is None else None,
+            )
+            self._machines = Simulated(spec)
+        elif time == "real":
+            options = {"nodes": nodes, "network": network, "era": era, "clients": clients}
             words = [f"--{key}={value}" for key, value in options.items() if value is not None]
             words += [] if zones is None else [_zones_option(zones)]
             words += [] if dns else ["--no-dns"]
@@ -63,10 +78,24 @@ class ClusterLife:
             # As the host's traffic, requests to the API server take half of a node's start.
             words += ["--control-traffic=host"] if file is None else [os.fspath(file)]
             self._machines = Processes(self.name, words)
-        self.has_dns = dns
+        else:
+            raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
         # Whether programs can resolve names.
         self._dns_answers = False
         self._connection: Connection | None = None
+
+    def _file_text(self) -> str | None:
+        return None if self._file is None else read_text_file(os.fspath(self._file))
+
+    @functools.cached_property
+    def has_dns(self) -> bool:
+        """Whether the cluster runs cluster DNS."""
+        if not self._dns or self._file is None:
+            return self._dns
+        from podwire.emulator.base.files.yamltext import load_yaml
+
+        documents = load_yaml(self._file_text() or "")
+        return not any(each.get("dns") is False for each in documents if isinstance(each, dict))
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.testing.observed import Completed
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
+    from podwire.emulator.host.control.node import NodeClient
     from podwire.emulator.host.control.node_messages import ExecInput
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -69,7 +69,7 @@ def _exit_code(status: dict[str, Any]) -> int:
     raise PodwireError(str(status.get("message")))
 
 
-async def run_on_node(control: str, argv: Sequence[str], *, stdin: str = "") -> Completed:
+async def run_on_node(node: NodeClient, argv: Sequence[str], *, stdin: str = "") -> Completed:
     """Run a command as ``podwire exec`` does."""
 
     async def feed() -> AsyncIterator[ExecInput]:
@@ -80,7 +80,7 @@ async def run_on_node(control: str, argv: Sequence[str], *, stdin: str = "") -> 
 
     output = {1: bytearray(), 2: bytearray()}
     code = 0
-    async with NodeClient(control) as client:
+    async with node as client:
         stream = client.exec(argv, feed())
         async with contextlib.aclosing(stream):
             async for item in stream:

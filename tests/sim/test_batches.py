@@ -9,28 +9,30 @@ import msgpack
 import pytest
 
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import ADMIN, VirtualCluster, access_of
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.kube.client.batches import BATCH_PATH, BATCH_TYPE, BatchingClient
+from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NODES, PODS
 from podwire.emulator.kube.client.rest import RawResponse
 from podwire.emulator.net.sim.world import World, simulate
+from tests.support.virtual_access import access_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from pathlib import Path
 
-    from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.rest import RestClient
 
 STATUS = "/api/v1/namespaces/default/pods/{}/status"
+NO_SERVER = KubeConfig("http://unused.invalid")
 MERGE = "application/merge-patch+json"
 
 
 class Recording(BatchingClient):
     """Notes what goes over the wire, and when; ``server`` answers in place of the real one."""
 
-    def __init__(self, config: KubeConfig = ADMIN, server: Any = None) -> None:
+    def __init__(self, config: KubeConfig = NO_SERVER, server: Any = None) -> None:
         super().__init__(config, max_inflight=2)
         self.paths: list[str] = []
         self._server = server
@@ -51,31 +53,32 @@ class Recording(BatchingClient):
         return stored["status"]["message"]
 
 
-def play(folder: Path, story: Callable[[RestClient], Awaitable[None]]) -> None:
+def play(folder: Path, story: Callable[[VirtualCluster, RestClient], Awaitable[None]]) -> None:
     """With RBAC, and the pods a and b on the node far, and c on another one."""
 
     async def run(world: World) -> None:
-        network = load_spec("").network
-        cluster = await VirtualCluster.start(world, network, folder, nodes=1, dns=False, rbac=True)
+        cluster = await VirtualCluster.start(
+            world, load_spec(None, nodes=1, dns=False, rbac=True), folder
+        )
         async with cluster.make_client() as admin:
             for name, node in {"a": "far", "b": "far", "c": "other"}.items():
                 spec = {"nodeName": node, "containers": [{"name": "web", "image": "nginx"}]}
                 meta = {"name": name, "namespace": "default"}
                 await admin.create(PODS, {"metadata": meta, "spec": spec})
-            await story(admin)
+            await story(cluster, admin)
 
     simulate(run)
 
 
 @pytest.mark.slow
 def test_each_write_is_judged_and_answered_by_itself(tmp_path: Path) -> None:
-    async def story(admin: RestClient) -> None:
-        async with Recording(access_of("system:node:far", rbac=True)) as client:
+    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+        async with Recording(access_of(cluster, "system:node:far")) as client:
             assert await asyncio.gather(*map(client.say, "acb")) == ["of a", "403", "of b"]
             assert await client.say("a") == "of a"
             assert client.paths == [BATCH_PATH, STATUS.format("a")]
         assert "message" not in (await admin.get(PODS, "default", "c"))["status"]
-        async with Recording() as client:
+        async with Recording(cluster.admin) as client:
             assert await asyncio.gather(*map(client.say, "xc")) == ["404", "of c"]
 
     play(tmp_path, story)
@@ -94,7 +97,7 @@ def test_a_wrong_batch_is_refused_as_a_whole(tmp_path: Path) -> None:
         {"items": 1},
     ]
 
-    async def story(admin: RestClient) -> None:
+    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
         for body in (*map(msgpack.packb, wrong), b"", b"\xc1", b"\x91" * 5000):
             answer = await admin.raw(
                 "POST", BATCH_PATH, body=body, headers={"Content-Type": BATCH_TYPE}

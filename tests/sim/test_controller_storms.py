@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster, until_ready
 from podwire.emulator.kube.client.informer import Informer
 from podwire.emulator.kube.client.meta import controller_of, is_deleting, name_of, uid_of
 from podwire.emulator.kube.client.resource import (
@@ -176,7 +176,7 @@ class Storm:
         await node.crash()
         await asyncio.sleep(self.rng.uniform(0, 5))
         node.start()
-        await self.cluster.until_ready()
+        await until_ready(self.world, [node])
         self.harmed_at = self.now
 
     async def blow(self, steps: int) -> None:
@@ -190,7 +190,7 @@ class Storm:
         """The pods that each node's kube-proxy leads to."""
         found = []
         for node in self.cluster.nodes:
-            ruleset = node.kernel.root.netfilter.nftables
+            ruleset = node.node.kernel.root.netfilter.nftables
             assert ruleset is not None
             chains = [name for name in ruleset.tables["kube-proxy"].chains if "/web/tcp/__" in name]
             found.append(sorted(name.split("__")[1].partition("/")[0] for name in chains))
@@ -206,10 +206,8 @@ class Storm:
 @pytest.mark.parametrize("seed", range(4, 4 + examples(4)))
 def test_controllers_keep_their_promises_in_a_storm(seed: int, tmp_path: Path) -> None:
     async def story(world: World) -> None:
-        network = load_spec("").network
-        cluster = await VirtualCluster.start(
-            world, network, tmp_path, nodes=3, dns=False, proxy_mode="nftables"
-        )
+        spec = load_spec("{dns: false, kubeProxy: {mode: nftables}}")
+        cluster = await VirtualCluster.start(world, spec, tmp_path)
         storm = Storm(world, cluster, tmp_path)
         client, pods = storm.client, storm.pods
         await client.create(PODDISRUPTIONBUDGETS, BUDGET)

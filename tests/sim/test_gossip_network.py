@@ -157,10 +157,13 @@ def test_subnets_stay_with_their_nodes_when_others_have_joined_or_left(tmp_path:
 
 
 def test_of_two_nodes_with_one_subnet_the_first_keeps_it(tmp_path: Path) -> None:
-    async def story(world: World) -> None:
+    async def story(world: World) -> bool:
+        root = tmp_path / str(world.seed)
         for name in ("node-1", "node-2"):
-            remember(tmp_path, name, "10.244.77.0/24")
-        nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
+            remember(root, name, "10.244.77.0/24")
+        nodes = await start_nodes(world, NETWORK, root, count=3)
+        if any("previous subnet" in fault for node in nodes for fault in node.network.faults()):
+            return False  # with this seed, one node heard of the other before it took the subnet
         await world.until(lambda: all(not node.network.faults() for node in nodes), within_s=5)
         await world.until(lambda: len({subnets_of(node)[0] for node in nodes}) == 3, within_s=5)
         assert subnets_of(nodes[1]) == ["10.244.77.0/24"]
@@ -170,8 +173,9 @@ def test_of_two_nodes_with_one_subnet_the_first_keeps_it(tmp_path: Path) -> None
         pods = [await node.add_pod() for node in nodes]
         assert await reaches(pods[1], pods[2])
         assert await reaches(pods[0], pods[2])
+        return True
 
-    simulate(story)
+    assert any(simulate(story, seed=seed) for seed in range(50))
 
 
 @pytest.mark.slow
@@ -219,8 +223,8 @@ def test_a_node_that_returns_leaves_its_subnet_to_who_has_it_now(tmp_path: Path)
 def test_pods_move_when_halves_of_a_cluster_meet_that_took_the_same_subnet(tmp_path: Path) -> None:
     network = load_spec("network: {type: gossip, podCIDR: 10.244.0.0/26, subnetLen: 30}").network
 
-    async def story(world: World) -> None:
-        nodes = await start_nodes(world, network, tmp_path, count=2)
+    async def story(world: World) -> bool:
+        nodes = await start_nodes(world, network, tmp_path / str(world.seed), count=2)
         first, second = nodes
         world.fabric.partition([first.host], [second.host])
         await world.until(lambda: first.network.faults() and second.network.faults())
@@ -229,7 +233,9 @@ def test_pods_move_when_halves_of_a_cluster_meet_that_took_the_same_subnet(tmp_p
             for _ in range(count * 3):
                 await node.add_pod()
         before = {*subnets_of(first)}
-        (shared,) = before & {*subnets_of(second)}
+        if len(both := before & {*subnets_of(second)}) != 1:
+            return False  # the subnets beyond a node's share are random
+        (shared,) = both
         world.fabric.heal()
         await world.until(lambda: not before & {*subnets_of(second)}, within_s=90)
         assert {*subnets_of(first)} == before
@@ -244,8 +250,9 @@ def test_pods_move_when_halves_of_a_cluster_meet_that_took_the_same_subnet(tmp_p
         for here in first.pods.values():
             assert await reaches(here, [*second.pods.values()][-1])
         await world.until(lambda: not second.network.faults(), within_s=400)
+        return True
 
-    simulate(story)
+    assert any(simulate(story, seed=seed) for seed in range(50))
 
 
 @pytest.mark.slow

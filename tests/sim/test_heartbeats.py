@@ -9,11 +9,13 @@ import pytest
 
 from podwire.agents.apiserver.handlers.heartbeats import renewed
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import ADMIN, VirtualCluster, access_of
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.kube.client.heartbeats import USUAL_AFTER_FAILURE, KubeletClient
 from podwire.emulator.kube.client.resource import LEASES, NODES, Resource
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.sim.world import World, simulate
+from tests.support.virtual_access import access_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -24,23 +26,26 @@ THEN, NOW = "2026-01-01T00:00:00.000000Z", "2026-01-01T00:00:10.000000Z"
 SPEC = {"holderIdentity": "far", "leaseDurationSeconds": 40, "renewTime": THEN}
 
 
-def play(folder: Path, story: Callable[[RestClient], Awaitable[None]], *, rbac: bool) -> None:
+def play(
+    folder: Path, story: Callable[[VirtualCluster, RestClient], Awaitable[None]], *, rbac: bool
+) -> None:
     """With a real node, and Leases of the nodes far and other."""
 
     async def run(world: World) -> None:
-        network = load_spec("").network
-        cluster = await VirtualCluster.start(world, network, folder, nodes=1, dns=False, rbac=rbac)
+        cluster = await VirtualCluster.start(
+            world, load_spec(None, nodes=1, dns=False, rbac=rbac), folder
+        )
         async with cluster.make_client() as admin:
             for name in ("far", "other"):
                 meta = {"name": name, "namespace": NAMESPACE}
                 await admin.create(LEASES, {"metadata": meta, "spec": SPEC})
-            await story(admin)
+            await story(cluster, admin)
 
     simulate(run)
 
 
-async def renew(name: str, access: Any = ADMIN, **spec: Any) -> bool:
-    async with KubeletClient(access) as client:
+async def renew(name: str, access: Any, **spec: Any) -> bool:
+    async with KubeletClient(access, network=HostNetwork()) as client:
         return await client.renew(name, {"spec": SPEC | {"renewTime": NOW} | spec})
 
 
@@ -70,7 +75,7 @@ def test_only_a_new_time_needs_no_check(patch: Any) -> None:
 def test_an_idle_node_makes_no_request_and_its_lease_stays_fresh(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def story(admin: RestClient) -> None:
+    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
         own = (await admin.list(NODES)).items[0]["metadata"]["name"]
         patched, patch = [], RestClient.patch
         monkeypatch.setattr(
@@ -107,15 +112,15 @@ def test_other_changes_are_checked_and_policies_are_asked(tmp_path: Path) -> Non
         },
     }
 
-    async def story(admin: RestClient) -> None:
-        assert not await renew("far", leaseDurationSeconds=-1)
-        assert not await renew("nobody")
-        assert await renew("far", holderIdentity="new")
+    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+        assert not await renew("far", cluster.admin, leaseDurationSeconds=-1)
+        assert not await renew("nobody", cluster.admin)
+        assert await renew("far", cluster.admin, holderIdentity="new")
         assert await spec_of(admin, "far") == SPEC | {"holderIdentity": "new", "renewTime": NOW}
         for (kind, plural), spec in specs.items():
             resource = Resource(group, "v1", plural, kind, namespaced=False)
             await admin.create(resource, {"metadata": {"name": "p"}, "spec": spec})
-        assert not await renew("other")
+        assert not await renew("other", cluster.admin)
         assert await spec_of(admin, "other") == SPEC
 
     play(tmp_path, story, rbac=False)
@@ -125,8 +130,8 @@ def test_other_changes_are_checked_and_policies_are_asked(tmp_path: Path) -> Non
 def test_with_rbac_each_needs_the_right_to_patch(tmp_path: Path) -> None:
     group = "rbac.authorization.k8s.io"
 
-    async def story(admin: RestClient) -> None:
-        far = access_of("system:node:far", rbac=True)
+    async def story(cluster: VirtualCluster, admin: RestClient) -> None:
+        far = access_of(cluster, "system:node:far")
         assert await renew("far", far)
         assert not await renew("other", far)
         rules = [{"apiGroups": ["*"], "resources": ["leases"], "verbs": ["get"]}]
@@ -137,7 +142,7 @@ def test_with_rbac_each_needs_the_right_to_patch(tmp_path: Path) -> None:
         }.items():
             resource = Resource(group, "v1", f"{kind.lower()}s", kind, namespaced=False)
             await admin.create(resource, {"metadata": {"name": "r"}, **fields})
-        assert not await renew("other", access_of("eve", rbac=True))
+        assert not await renew("other", access_of(cluster, "eve"))
         assert await spec_of(admin, "far") == SPEC | {"renewTime": NOW}
         assert await spec_of(admin, "other") == SPEC
 

@@ -16,7 +16,8 @@ from podwire.agents.flannel.core.lease import (
 from podwire.agents.flannel.network import Flannel
 from podwire.agents.flannel.parts.control_plane import SUBNETS
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.simulated import ETCD, entry_of, start_nodes
+from podwire.emulator.cluster.virtual.plan import ETCD_HOST
+from podwire.emulator.cluster.virtual.simulated import FIRST_NODE, start_nodes
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.emulator.net.topology import mac_of
@@ -35,7 +36,7 @@ POD_CIDR = Prefix.parse("10.128.0.0/14")
 
 
 def address(number: int) -> int:
-    return parse_ip(entry_of(number).ip)
+    return FIRST_NODE + number
 
 
 def subnet(number: int) -> Prefix:
@@ -43,7 +44,7 @@ def subnet(number: int) -> Prefix:
 
 
 def etcd_of(node: SimulatedNode) -> EtcdClient:
-    return EtcdClient([f"{ETCD}:2379"], network=node.servers)
+    return EtcdClient([f"{ETCD_HOST}:2379"], network=node.servers)
 
 
 def remote_subnets(node: SimulatedNode) -> set[Prefix]:

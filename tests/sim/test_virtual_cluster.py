@@ -99,7 +99,7 @@ async def test_programs_names_and_faults_are_those_of_real_time(podwire_cluster:
         async with httpx.AsyncClient(transport=cluster.httpx_transport("client")) as other:
             assert (await other.get("http://shop/")).text == f"hello {client}"
             with pytest.raises(httpx.ConnectError):
-                await other.get("http://shop:81/")
+                await other.get(f"http://{client}:81/")
         async with cluster.cut("node-0", "node-1"):
             with pytest.raises(TimeoutError):
                 await http.get("http://shop/")

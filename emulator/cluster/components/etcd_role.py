@@ -1,4 +1,4 @@
-"""The role etcd."""
+"""Runs the embedded etcd of a cluster."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.control_methods import ServerMethod
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
+from podwire.emulator.host.control.transport import UNIX_SOCKETS, ControlTransport
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.etcd.core.pb import rpc_pb2 as pb
 from podwire.etcd.server.config import EtcdConfig
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 SNAPSHOT_BYTES: Final = 16 * 1024 * 1024
 
 
-async def run(plan: ClusterPlan, env: RoleEnv) -> None:
+async def run(plan: ClusterPlan, env: RoleEnv, transport: ControlTransport = UNIX_SOCKETS) -> None:
     """Serve the database of this cluster until cancelled."""
     config = EtcdConfig(
         name=plan.spec.name,
@@ -42,7 +43,7 @@ async def run(plan: ClusterPlan, env: RoleEnv) -> None:
 
         control = ControlServer({ServerMethod.STATUS: status}, env.log)
         try:
-            await control.listen(str(plan.socket("etcd").with_name(ETCD_SOCKET)))
+            await control.listen(str(plan.socket("etcd").with_name(ETCD_SOCKET)), transport)
             await server.serve()
         finally:
             await control.close()

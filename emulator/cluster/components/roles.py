@@ -45,15 +45,16 @@ NODE_NICENESS: Final = 10
 def roles_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Role]:
     """The roles of a plan's nodes."""
     niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
-    nodes = nodes_of(plan)
-    expect(nodes)
+    configs = node_configs(plan, credentials)
+    expect(configs[0].nodes)
     _ = plan.topology.by_address  # computed before the fork, so that the nodes share it
-    return {
-        node.spec.name: functools.partial(
-            _run_node, node_config(plan, node, credentials, nodes), niceness
-        )
-        for node in plan.nodes
-    }
+    return {config.name: functools.partial(_run_node, config, niceness) for config in configs}
+
+
+def node_configs(plan: ClusterPlan, credentials: Credentials) -> list[NodeConfig]:
+    """Return the configurations of all machines of a plan."""
+    nodes = nodes_of(plan)
+    return [node_config(plan, node, credentials, nodes) for node in plan.nodes]
 
 
 def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Role:

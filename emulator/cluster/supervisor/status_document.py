@@ -20,7 +20,7 @@ def status_document(
     plan: ClusterPlan,
     roles: Mapping[str, RoleState],
     topology: Topology,
-    lifetime: Lifetime,
+    lifetime: Lifetime | None,
     *,
     is_up: bool,
 ) -> dict[str, Any]:
@@ -69,7 +69,7 @@ def status_document(
         "pod_cidr": str(plan.spec.network.pod_cidr),
         "service_cidr": str(plan.spec.service_cidr),
         "supervisor": {"pid": os.getpid()},
-        **lifetime.status(),
+        **({} if lifetime is None else lifetime.status()),
         "etcd": etcd,
         "controlplane": {
             "name": "controlplane",

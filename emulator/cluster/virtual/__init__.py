@@ -1,1 +1,1 @@
-"""Runs a cluster in one process and in virtual time."""
+"""Runs the components of a cluster on simulated hosts, in one process and in virtual time."""

@@ -7,9 +7,9 @@
 
     simulate(scenario)
 
-Each node has an emulated kernel, the network's daemons, and pods; there is no kubelet and no
-kube-proxy, and the API server has hardly any objects (``SimulatedApi``).  ``world.fabric`` sets
-loss, latency and partitions between the nodes' ``host``s.
+These are the nodes of every cluster, without a kubelet and kube-proxy: the caller creates their
+pods.  The API server is a stub with few objects (``SimulatedApi``).  ``world.fabric`` sets loss,
+latency and partitions between the nodes' ``host``s.
 """
 
 from __future__ import annotations
@@ -23,45 +23,38 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.core.sandbox import create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.spec import PodSpec
-from podwire.agents.node.boot import boot, root_shell
-from podwire.agents.node.config import NodeConfig
-from podwire.agents.node.underlay_map import UnderlayEntry
-from podwire.agents.pod_network import ControlPlane, Machine
-from podwire.emulator.cluster.virtual.simulated_servers import (
-    ETCD,
-    ETCD_PORT,
-    KUBECONFIG,
-    SimulatedApi,
-    server_network,
-    start_api_server,
-    start_etcd,
-)
-from podwire.emulator.net import topology
-from podwire.emulator.net.addr import Prefix, format_ip, format_mac
-from podwire.emulator.net.aio.stack import StackNetwork
-from podwire.emulator.net.sim.direct import DirectNetwork
-from podwire.emulator.net.sim.segment import Segment
-from podwire.emulator.net.topology import MTU, NIC, Address, Interface, Topology, mac_of
+from podwire.agents.pod_network import ControlPlane
+from podwire.emulator.cluster.components.control_plane_role import kubeconfig
+from podwire.emulator.cluster.components.roles import node_config, node_configs, nodes_of
+from podwire.emulator.cluster.spec.cluster_file import NodeSpec, load_spec
+from podwire.emulator.cluster.state.credentials import CONTROLLERS
+from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
+from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
+from podwire.emulator.cluster.virtual.simulated_servers import SimulatedApi
+from podwire.emulator.net.addr import Prefix, format_ip
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
-from podwire.etcd.client import EtcdClient
-from podwire.etcd.core.access import NO_ACCESS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
     from pathlib import Path
 
     from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network, NodeNetwork
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.state.credentials import Credentials
     from podwire.emulator.host.role import RoleEnv
-    from podwire.emulator.net.sim.host import SimHost
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.sim.world import World
+    from podwire.emulator.net.stack.kernel import Kernel
 
 NODE_NETWORK: Final = Prefix.parse("172.17.4.0/24")
 # For more nodes than fit there.
 LARGE_NODE_NETWORK: Final = Prefix.parse("172.17.0.0/16")
-_ETCD_ENDPOINTS: Final = (f"http://{ETCD}:{ETCD_PORT}",)
-FIRST_NODE: Final = 201
+FIRST_NODE: Final = NODE_NETWORK.host(201)
 # A pod has an address within milliseconds, a node a subnet within seconds.
 READY_WITHIN_S: Final = 60.0
 
@@ -83,20 +76,36 @@ async def start_nodes(
     nodes are not booted: call their ``start``.  With ``direct`` the daemons' packets to other nodes
     bypass the emulated kernel (``sim.direct``), for clusters of hundreds.
     """
-    segment = Segment(world)
-    fits = FIRST_NODE + count < NODE_NETWORK.size
-    site = NODE_NETWORK if fits else LARGE_NODE_NETWORK
-    api = start_api_server(world, segment, site)
-    if etcd:
-        start_etcd(world, segment, site)
-        world.host("controllers", "192.0.2.2").spawn(
-            _control_plane(world, network), name="control plane"
-        )
-    entries = tuple(entry_of(number) for number in range(count))
-    nodes = [
-        SimulatedNode(world, segment, network, root, entry, entries, site, direct=direct, api=api)
-        for entry in entries
-    ]
+    subnet = NODE_NETWORK if FIRST_NODE + count in NODE_NETWORK else LARGE_NODE_NETWORK
+    spec = dataclasses.replace(
+        load_spec(None, control_traffic="emulated"),
+        network=network,
+        node_network=subnet,
+        gateway=subnet.host(1),
+        nodes=tuple(_node_spec(number, subnet) for number in range(count)),
+    )
+    plan = simulated_plan(spec, root)
+    credentials, api = seeded_credentials(world, plan), SimulatedApi()
+    site = Site(world, {format_ip(node.ip) for node in spec.nodes} if direct else ())
+
+    async def run_control_plane(env: RoleEnv) -> None:
+        await api.listen(plan.api_host, plan.api_port)
+        if etcd:
+            access = kubeconfig(plan, credentials, CONTROLLERS)
+            # The stub never reports that it is serving: controllers would find no objects.
+            plane = ControlPlane(
+                env, access, plan.etcd_endpoints, spec.etcd_access, asyncio.Event()
+            )
+            await network.control_plane().run(plane, env.child)
+        await asyncio.Event().wait()
+
+    servers = [etcd_host(site, plan)] if etcd else []
+    for server in (*servers, Component(site, "controlplane", run_control_plane, plan.api_host)):
+        # Requests are packets of the nodes before the gateway relays them, and are counted there.
+        server.host.is_metered = False
+        server.start()
+    configs = node_configs(plan, credentials)
+    nodes = [SimulatedNode(site, config, plan, credentials, api) for config in configs]
     booted = nodes[: count - later]
     for node in booted:
         node.start()
@@ -108,141 +117,93 @@ async def start_nodes(
     return nodes
 
 
-async def _control_plane(world: World, network: Network) -> None:
-    env = world.env("control plane")
-    plane = ControlPlane(env, KUBECONFIG, _ETCD_ENDPOINTS, NO_ACCESS, asyncio.Event())
-    await network.control_plane().run(plane, env.child)
-
-
-def entry_of(number: int) -> UnderlayEntry:
-    """How other nodes know a node."""
-    ip = NODE_NETWORK.network + FIRST_NODE + number
-    address = format_ip(ip)
-    return UnderlayEntry(f"node-{number}", address, format_mac(mac_of(ip)), address, 8472, 8473)
+def _node_spec(number: int, subnet: Prefix) -> NodeSpec:
+    return NodeSpec(f"node-{number}", FIRST_NODE + number, subnet, subnet.host(1))
 
 
 class SimulatedNode:
-    """One node; after ``crash`` it can be started again."""
+    """One node, whose pods the caller creates; after ``crash`` it can be started again."""
 
     def __init__(
         self,
-        world: World,
-        segment: Segment,
-        network: Network,
-        root: Path,
-        entry: UnderlayEntry,
-        nodes: tuple[UnderlayEntry, ...],
-        site: Prefix = NODE_NETWORK,
-        *,
-        direct: bool = False,
-        api: SimulatedApi | None = None,
+        site: Site,
+        config: NodeConfig,
+        plan: ClusterPlan,
+        credentials: Credentials,
+        api: SimulatedApi,
     ) -> None:
+        self._site, self._plan, self._credentials = site, plan, credentials
+        config = dataclasses.replace(
+            config, runs_kubernetes=False, root=plan.directory / config.name
+        )
+        self._machine = NodeHost(site, config)
+        self.name = config.name
+        self.address = self._machine.address
+        self.host = self._machine.host
         # ``api.nodes`` has the names of all Nodes.
-        self.api = api or SimulatedApi()
-        self.name = entry.name
-        self.host: SimHost = world.host(entry.name, entry.ip)
-        self._world = world
-        self._segment = segment
-        self.entry = entry
-        self._nodes = nodes
-        self._direct = {node.ip for node in nodes} if direct else frozenset()
-        self._boots = itertools.count()
-        self._numbers = itertools.count()
-        # Of the real device, as its next start finds it.
-        self.mtu = MTU
-        # The sandboxes of pods that run, by their IDs.
+        self.api = api
+        # Of the link transport; a change applies at the next start.
+        self.mtu = self._machine.mtu
+        # The sandboxes of the running pods, by their IDs.
         self.pods: dict[str, Sandbox] = {}
         self._specs: dict[str, PodSpec] = {}
-        self._config = _config(network, root, entry, nodes, site)
-        # Whether requests to etcd and the API server are packets of this node, even if nothing is
-        # wrong with its links to them.
-        self.emulates_control = True
-        self._broken: frozenset[str] = frozenset()
+        self._numbers = itertools.count()
 
-    def break_links(self, servers: frozenset[str]) -> None:
-        """Set the servers whose links are degraded, by their addresses."""
-        self._broken = servers
-        if self.host.is_up:
-            self.servers.close_direct()
+    @property
+    def entry(self) -> UnderlayEntry:
+        """The addresses by which other nodes know this one."""
+        return next(each for each in self._machine.config.nodes if each.name == self.name)
 
-    def add_node(self) -> SimulatedNode:
-        """Append a node that the running nodes do not know yet; call its ``start``."""
-        config, entry = self._config, entry_of(len(self._nodes))
-        nodes, root = (*self._nodes, entry), config.root.parent
-        network, site = config.pod_network, config.site
-        node = type(self)(
-            self._world, self._segment, network, root, entry, nodes, site, api=self.api
-        )
-        node._config = dataclasses.replace(node._config, joins_later=True)
-        return node
+    @property
+    def kernel(self) -> Kernel:
+        return self._machine.node.kernel
 
-    def start(self) -> None:
-        """Boot the machine and run the network's daemons on it."""
-        config = self._config
-        self.api.nodes.add(self.name)
-        (config.root / "tmp").mkdir(parents=True, exist_ok=True)
-        env = self._env = self._world.env(self.name, next(self._boots))
-        self.pods.clear()
-        kernel = self.kernel = boot(config, env, self.mtu)
-        self.sockets = StackNetwork(kernel.root, self._world.loop)
-        self._segment.plug(self.host, kernel, config.ip)
-        servers = self.servers = server_network(
-            self.sockets, lambda ip: self.emulates_control or ip in self._broken
-        )
-        sockets = self.sockets
-        if self._direct:
-            sockets = DirectNetwork(kernel.root, self._world.loop, self.entry.ip, self._direct)
-        etcd = EtcdClient(config.etcd_endpoints, rng=env.rng, network=servers)
-        machine = Machine(
-            config=config,
-            env=env,
-            kernel=kernel,
-            nic=NIC,
-            sockets=sockets,
-            etcd=etcd,
-            vxlan_source_ports=(0, 0),
-            nodes_changed=lambda up, gone: self.network.peers_changed(up, gone),
-            servers=servers,
-            renew_pods=self._renew_pods,
-        )
-        self.network: NodeNetwork = config.pod_network.node(machine)
-        self._not_ready = self._awaited_daemons()
-        self.host.spawn(self._run(etcd), name="network")
+    @property
+    def sockets(self) -> StackNetwork:
+        """The sockets of the node's root namespace."""
+        return self._machine.node.uplink.network
 
-    async def _run(self, etcd: EtcdClient) -> None:
-        async with etcd:
-            if not self._config.pod_network.discovers_nodes:
-                others = [entry for entry in self._nodes if entry != self.entry]
-                self.network.peers_changed(others, [])
-            await self.network.run(self._daemon_env)
+    @property
+    def servers(self) -> ServerNetwork:
+        """The network for clients of the API server and etcd."""
+        return self._machine.node.uplink.servers
 
-    def _awaited_daemons(self) -> set[str]:
-        """The daemons that make the node ready."""
-        return {*self.network.daemons}
-
-    def _daemon_env(self, name: str) -> RoleEnv:
-        return dataclasses.replace(
-            self._env.child(name), on_ready=lambda _: self._not_ready.discard(name)
-        )
+    @property
+    def network(self) -> NodeNetwork:
+        """The node's part of the pod network; it exists once the node has booted."""
+        pods = self._machine.node.services.pods
+        assert pods is not None, f"{self.name} has not booted yet"
+        return pods
 
     @property
     def is_ready(self) -> bool:
         """True when pods can be added."""
-        return not self._not_ready and self.network.plugin.ready() is None
+        return self._machine.is_ready and self.network.plugin.ready() is None
+
+    def add_node(self) -> SimulatedNode:
+        """Append a node that the running nodes do not know yet; call its ``start``."""
+        spec = self._plan.spec
+        nodes = (*spec.nodes, _node_spec(len(spec.nodes), spec.node_network))
+        plan = simulated_plan(dataclasses.replace(spec, nodes=nodes), self._plan.directory)
+        config = node_config(plan, plan.nodes[-1], self._credentials, nodes_of(plan))
+        config = dataclasses.replace(config, joins_later=True)
+        return SimulatedNode(self._site, config, plan, self._credentials, self.api)
+
+    def start(self) -> None:
+        """Boot the machine and run the network's daemons on it."""
+        self.api.nodes.add(self.name)
+        self.pods.clear()
+        self._machine.mtu = self.mtu
+        self._machine.start()
+        self._machine.node.services.renew_pods = self._renew_pods
 
     async def kill(self) -> None:
         """Kill the node's programs: its connections are reset, then it sends nothing."""
-        for name in self.kernel.netns_names():
-            self.kernel.netns(name).sockets.reset_connections()
-        if self._direct or not self.emulates_control:
-            self._world.fabric.reset(self.host)
-        self._segment.flush(self.host)
-        await self.crash()
+        await self._machine.kill()
 
     async def crash(self) -> None:
         """Stop the node as a power failure does: it sends nothing more."""
-        self._segment.unplug(self.host)
-        await self.host.crash()
+        await self._machine.crash()
 
     async def add_pod(self) -> Sandbox:
         """Create a pod as the kubelet does; returns its sandbox, with ``ip`` and ``network``."""
@@ -263,8 +224,8 @@ class SimulatedNode:
         await delete_sandbox(pod, self.kernel, self.network.plugin)
 
     async def _create(self, spec: PodSpec, sandbox_id: str) -> Sandbox:
-        config = self._config
-        kubelet = KubeletConfig(self.name, self.entry.ip, "", config.kubeconfig, config.root)
+        config = self._machine.config
+        kubelet = KubeletConfig(self.name, self.address, "", config.kubeconfig, config.root)
         sandbox = await create_sandbox(
             spec, kubelet, self.kernel, self.network.plugin, self.sockets, sandbox_id
         )
@@ -283,53 +244,13 @@ class SimulatedNode:
             await self.delete_pod(sandbox)
             await self._create(self._specs.pop(sandbox_id), f"{sandbox_id}-again")
 
-    @property
-    def address(self) -> str:
-        """The node's address."""
-        return self.entry.ip
-
     async def run(self, *argv: str) -> str:
         """Run a command like ``podwire exec NODE -- …`` and return its output."""
         _, out, err = await self.execute(argv)
         return out + err
 
     async def execute(self, argv: Sequence[str]) -> tuple[int, str, str]:
-        """The exit code and both outputs of a command."""
+        """Run a command and return its exit code, standard output and standard error."""
         out, err = Buffer(), Buffer()
-        commands = self.network.commands
-        shell = root_shell(
-            self._config, self._env, self.kernel, self.sockets, commands, stdout=out, stderr=err
-        )
+        shell = self._machine.node.shell(stdout=out, stderr=err)
         return await run_command(shell, argv), out.text, err.text
-
-
-def _config(
-    network: Network,
-    root: Path,
-    entry: UnderlayEntry,
-    nodes: tuple[UnderlayEntry, ...],
-    site: Prefix,
-) -> NodeConfig:
-    home = root / entry.name
-    nic = Interface(NIC, entry.mac_bytes, MTU, (Address(entry.ip_number, site.length),), "nodes")
-    machine = topology.Machine(entry.name, "node", (nic,), (site.host(1),))
-    return NodeConfig(
-        name=entry.name,
-        topology=Topology((machine,), (topology.Segment("nodes", (site,)),)),
-        host=entry.underlay,
-        shared_host=False,
-        vxlan_port=entry.vxlan_port,
-        carrier_port=entry.carrier_port,
-        kubelet_port=0,
-        etcd_endpoints=_ETCD_ENDPOINTS,
-        kubeconfig=KUBECONFIG,
-        kubelet_cert=home,
-        kubelet_key=home,
-        kubelet_token="",
-        root=home,
-        control_socket=home / "node.sock",
-        pod_network=network,
-        nodes=nodes,
-        cluster_dns=0,
-        relays=(),
-    )

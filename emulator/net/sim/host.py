@@ -34,6 +34,7 @@ class SimHost:
         self._fabric = fabric
         # In the order of creation; ended tasks leave.
         self._tasks: dict[asyncio.Task[Any], None] = {}
+        self._cancelled: list[asyncio.Task[Any]] = []
         self.context = contextvars.copy_context()
         self.context.run(current_host.set, self)
 
@@ -56,19 +57,30 @@ class SimHost:
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)
 
+    def power_off(self) -> None:
+        """Disconnect the host and cancel its tasks, without waiting for them."""
+        if self.is_up:
+            self.is_up = False
+            self._fabric.cut(self)
+            self._cancel_tasks()
+
+    async def until_stopped(self) -> None:
+        """Wait until the tasks have ended that were cancelled."""
+        await asyncio.gather(*self._cancelled, return_exceptions=True)
+        self._cancelled = []
+
     async def crash(self) -> None:
         """Power cut: peers get nothing until this host is up again and resets their connections."""
-        self.is_up = False
-        self._fabric.cut(self)
-        await self._end_tasks()
+        self.power_off()
+        await self.until_stopped()
 
     async def stop(self) -> None:
         """SIGTERM to everything: tasks end in their own way, their sockets are closed."""
-        await self._end_tasks()
+        self._cancel_tasks()
+        await self.until_stopped()
         self._fabric.close_sockets(self)
 
-    async def _end_tasks(self) -> None:
-        tasks = list(self._tasks)
-        for task in tasks:
+    def _cancel_tasks(self) -> None:
+        self._cancelled = list(self._tasks)
+        for task in self._cancelled:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)

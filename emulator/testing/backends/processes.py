@@ -204,7 +204,7 @@ class Processes(Machines):
 
     async def run_on_node(self, node: str, argv: Sequence[str], stdin: str) -> Completed:
         """See ``Machines``."""
-        return await run_on_node(self._control(node), argv, stdin=stdin)
+        return await run_on_node(NodeClient(self._control(node)), argv, stdin=stdin)
 
     async def run_in_pod(
         self,

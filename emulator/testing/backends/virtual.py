@@ -9,8 +9,7 @@ import shutil
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
-from podwire.agents.node.core.cuts import Cut, impairment_between, pod_faults
-from podwire.agents.node.observe import Observer
+from podwire.agents.node.core.cuts import Cut, format_cuts
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.failing import check_delay, check_names, plan_program_faults
 from podwire.emulator.cluster.client.links import plan_cut, without_cut
@@ -21,22 +20,19 @@ from podwire.emulator.cluster.client.tracing import (
     pod_names,
     program_faults,
 )
-from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster, VirtualNode
-from podwire.emulator.host.control.in_process import InProcess
+from podwire.emulator.cluster.state.directory import CUTS
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster, until_ready
+from podwire.emulator.cluster.virtual.unsupported import check_supported
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
-from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
-from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines
 from podwire.emulator.testing.capturing import capture
+from podwire.emulator.testing.commands import run_on_node
 from podwire.emulator.testing.observed import Completed
 from podwire.emulator.userland.shell.context import Buffer, Pipe
 
@@ -45,7 +41,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.agents.kubelet.container import Container
+    from podwire.agents.kubelet.worker import PodWorker
     from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.cluster.virtual.hosts import NodeHost
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.observed import CapturedPacket
 
@@ -58,11 +57,10 @@ DEFAULT_NODES: Final = 3
 class Simulated(Machines):
     """One machine for each node, and two for the API server and etcd."""
 
-    def __init__(self, file_text: str | None, options: dict[str, Any], *, dns: bool) -> None:
-        """``options`` are those of ``load_spec``."""
-        self._spec = load_spec(file_text, **options)
-        self._has_file = file_text is not None
-        self._dns = dns
+    def __init__(self, spec: ClusterSpec) -> None:
+        """Raise UsageError for settings that virtual time cannot honour."""
+        check_supported(spec)
+        self._spec = spec
         self._cluster: VirtualCluster | None = None
         self._cuts: tuple[Cut, ...] = ()
         self._folder: Path | None = None
@@ -81,17 +79,11 @@ class Simulated(Machines):
         remove_leftovers()
         self._folder = make_folder()
         world = World.of(loop)
-        self._cluster = await VirtualCluster.start(
-            world,
-            self._spec.network,
-            self._folder,
-            nodes=len(self._spec.nodes),
-            dns=self._dns,
-            timings=self._spec.timings,
-            rbac=self._spec.rbac,
-            proxy_mode=self._spec.proxy_mode,
-            emulates_control=self._has_file and self._spec.emulates_control,
-        )
+        try:
+            self._cluster = await VirtualCluster.start(world, self._spec, self._folder)
+        except BaseException:
+            await self.stop()
+            raise
         world.trace.is_kept = False  # nobody reads it from here on
 
     async def stop(self) -> None:
@@ -109,7 +101,7 @@ class Simulated(Machines):
     @property
     def nodes(self) -> tuple[str, ...]:
         """See ``Machines``."""
-        return tuple(node.name for node in self._known().nodes)
+        return tuple(node.name for node in self._known().plan.spec.nodes)
 
     @property
     def kubeconfig(self) -> Path:
@@ -122,21 +114,24 @@ class Simulated(Machines):
         """See ``Machines``."""
         return self._known().make_client()
 
-    def _node(self, name: str) -> VirtualNode:
+    def _node(self, name: str) -> NodeHost:
+        """Return a node by its host name or by the name of its Node object."""
         for node in self._known().nodes:
-            if node.name == name:
+            if name in (node.name, node.config.kubernetes_name):
                 return node
         raise PodwireError(f"unknown node {name!r} (available: {', '.join(self.nodes)})")
 
+    def _control(self, node: NodeHost) -> NodeClient:
+        return NodeClient(str(node.config.control_socket), self._known().control)
+
     async def container(self, api: RestClient, namespace: str, pod: str, name: str) -> Container:
         """A running container of a pod, the first by default; raises PodwireError."""
-        running = [node for node in self._known().nodes if node.host.is_up]
-        workers = [each for node in running if (each := node.kubelet.find(namespace, pod))]
+        workers = [each for node in self._known().nodes if (each := _worker(node, namespace, pod))]
         worker = workers[0] if len(workers) == 1 else None
         if worker is None:  # otherwise no API server is needed
             found = await api.get(PODS, namespace, pod)
             node = self._node(found["spec"].get("nodeName") or "")
-            worker = node.kubelet.find(namespace, pod) if node.host.is_up else None
+            worker = _worker(node, namespace, pod)
         containers = {} if worker is None else worker.containers
         container = containers.get(name) if name else next(iter(containers.values()), None)
         if container is None:
@@ -153,18 +148,14 @@ class Simulated(Machines):
 
     async def until_applied(self, version: int, service_version: int) -> None:
         """See ``Machines``."""
-        running = [node for node in self._known().nodes if node.host.is_up]
+        running = [node.node.services for node in self._known().nodes if node.host.is_up]
         await asyncio.gather(
-            *(node.rules.until(version) for node in running),
-            *(node.service_rules.until(service_version) for node in running),
+            *(each.applied.until(version, service_version) for each in running if each.kubelet)
         )
 
     async def run_on_node(self, node: str, argv: Sequence[str], stdin: str) -> Completed:
         """See ``Machines``."""
-        if stdin:
-            raise UsageError("commands on nodes have no standard input in virtual time")
-        code, out, err = await self._node(node).execute(argv)
-        return Completed(code, out, err)
+        return await run_on_node(self._control(self._node(node)), argv, stdin=stdin)
 
     async def run_in_pod(
         self,
@@ -191,7 +182,7 @@ class Simulated(Machines):
         """See ``Machines``."""
         found = await api.get(PODS, namespace, pod)
         node = self._node(found["spec"].get("nodeName") or "")
-        worker = node.kubelet.find(namespace, pod)
+        worker = _worker(node, namespace, pod)
         name = container or found["spec"]["containers"][0]["name"]
         log = None if worker is None else worker.logs.find(name, previous=previous)
         if log is None:
@@ -202,22 +193,11 @@ class Simulated(Machines):
         )
 
     @contextlib.asynccontextmanager
-    async def _control(self, node: VirtualNode) -> AsyncGenerator[NodeClient]:
-        env, transport = self._known().world.env(f"{node.name} observer"), InProcess()
-        server = ControlServer(Observer(node.kernel, env).handlers(), env.log)
-        await server.listen(node.name, transport)
-        try:
-            async with NodeClient(node.name, transport) as client:
-                yield client
-        finally:
-            await server.close()
-
-    @contextlib.asynccontextmanager
     async def capture(
         self, api: RestClient, namespace: str, where: str, interface: str
     ) -> AsyncGenerator[list[CapturedPacket]]:
         """See ``Machines``."""
-        if where in self.nodes:
+        if any(where == node.name for node in self._known().nodes):
             node = self._node(where)
             address = node.address
         else:
@@ -228,11 +208,7 @@ class Simulated(Machines):
             yield packets
 
     def _status(self) -> dict[str, Any]:
-        """What ``podwire status -o json`` would say, as far as traces and cuts ask."""
-        cluster = self._known()
-        nodes = [{"name": node.name, "ip": node.address} for node in cluster.nodes]
-        servers = {name: {"name": name, "ip": ip} for name, ip in cluster.servers.items()}
-        return {"nodes": nodes, "network": cluster.network.name, **servers}
+        return self._known().status()
 
     async def trace(
         self, api: RestClient, namespace: str, source: str, target: str, udp: bool
@@ -269,39 +245,13 @@ class Simulated(Machines):
             self._apply(without_cut(self._cuts, made))
 
     def _apply(self, cuts: tuple[Cut, ...]) -> None:
-        """Change the wires of all machines."""
+        """Store the faults, and let the nodes apply them."""
         self._cuts = cuts
         cluster = self._known()
-        machines = cluster.machines()
+        (cluster.plan.directory / CUTS).write_text(format_cuts(cuts))
         for node in cluster.nodes:
-            node.programs.apply(cuts)
-        between_machines = [cut for cut in cuts if not (cut.pods or cut.program)]
-        between_pods = [cut for cut in cuts if cut.pods]
-        for name, (_, kernel) in machines.items():
-            eth0 = kernel.root.device("eth0")
-            assert isinstance(eth0, Underlay)
-            links = {
-                ip: impairment_between(between_machines, name, other)
-                for other, (ip, _) in machines.items()
-            }
-            eth0.impairments = (
-                LinkImpairments(links, None, cluster.world.rng("wire", name))
-                if between_machines
-                else None
-            )
-            kernel.pod_impairments = (
-                PodImpairments(kernel, pod_faults(between_pods)) if between_pods else None
-            )
-            kernel.invalidate_flows()
-        for node in cluster.nodes:
-            node.break_links(
-                frozenset(
-                    ip
-                    for server, ip in cluster.servers.items()
-                    for ends in ((node.name, server), (server, node.name))
-                    if impairment_between(between_machines, *ends) is not None
-                )
-            )
+            if node.host.is_up:
+                node.node.uplink.links.read()
 
     @contextlib.asynccontextmanager
     async def failing(
@@ -327,8 +277,7 @@ class Simulated(Machines):
                 yield
             finally:
                 node.start()
-                await self._known().until_ready()
-                self._apply(self._cuts)
+                await until_ready(self._known().world, [node])
             return
         if is_server and fault == "crash":
             raise UsageError(f"{name} cannot crash in virtual time: use hang")
@@ -359,6 +308,11 @@ class Simulated(Machines):
                     fabric.partition([server], [other])
                 late = max(delay_s or 0, self._late.get(other.name, 0))
                 fabric.set_quality(server, other, LinkQuality(late) if late else LinkQuality())
+
+
+def _worker(node: NodeHost, namespace: str, pod: str) -> PodWorker | None:
+    kubelet = node.node.services.kubelet if node.host.is_up else None
+    return None if kubelet is None else kubelet.find(namespace, pod)
 
 
 class _ContainerNetwork(AsyncioNetwork):

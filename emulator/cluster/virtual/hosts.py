@@ -1,0 +1,172 @@
+"""Simulated hosts that run one component each, as the processes of a supervisor do."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import functools
+import itertools
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.node.daemon import Node
+from podwire.emulator.cluster.components import etcd_role
+from podwire.emulator.cluster.virtual.sockets import SimGuard
+from podwire.emulator.host.control.in_process import InProcess
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.sim.direct import DirectNetwork
+from podwire.emulator.net.sim.segment import Segment, SimTransport
+from podwire.emulator.net.topology import MTU
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Coroutine
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.gathering import Gathering
+    from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.control.transport import ControlTransport
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.net.link import Address, LinkDevice, LinkTransport
+    from podwire.emulator.net.sim.world import World
+    from podwire.emulator.net.stack.kernel import Kernel
+
+    Run = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+
+
+class Site:
+    """What the hosts of one cluster share: the link layer, the control channel and the peers.
+
+    The daemons' sockets between the emulated addresses in ``direct`` bypass the emulated kernels.
+    """
+
+    def __init__(self, world: World, direct: Collection[str] = ()) -> None:
+        self.world = world
+        self.direct = direct
+        self.segment = Segment(world)
+        self.control = InProcess()
+        # The machines that have started, in that order.  Their addresses never change.
+        self._peers: list[UnderlayEntry] = []
+        self._peers_changed = asyncio.Event()
+
+    async def follow_peers(self, own: UnderlayEntry, report: OnChange) -> None:
+        """Add a machine, and report the others to it until cancelled."""
+        if all(peer.name != own.name for peer in self._peers):
+            self._peers.append(own)
+            self._peers_changed.set()
+            self._peers_changed = asyncio.Event()
+        reported = 0
+        while True:
+            changed = self._peers_changed
+            new, reported = self._peers[reported:], len(self._peers)
+            report([peer for peer in new if peer.name != own.name], [])
+            await changed.wait()
+
+
+class Component:
+    """A component on its simulated ``host``; it can be started again after it has stopped."""
+
+    def __init__(self, site: Site, name: str, run: Run, *addresses: str) -> None:
+        self.name = name
+        self.host = site.world.host(name, *addresses)
+        self.is_ready = False
+        # The exception that ended the component, if any.
+        self.error: BaseException | None = None
+        self._site = site
+        self._run = run
+        self._starts = itertools.count()
+
+    def start(self) -> None:
+        """Power the host on and run the component."""
+        world = self._site.world
+
+        def ready(_: str) -> None:
+            self.is_ready = True
+
+        env = world.env(self.name, next(self._starts))
+        env = dataclasses.replace(env, on_ready=ready, guard=SimGuard(world.fabric))
+        self.error = None
+        self.host.is_up = True
+        running = self.host.context.copy().run(self._run, env)
+        self.host.spawn(running, name="main").add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self.is_ready = False
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self.error = error
+            context = {"message": f"{self.name} failed", "exception": error}
+            self._site.world.loop.call_exception_handler(context)
+
+    def halt(self) -> None:
+        """Kill the component: the host resets its connections, and then sends nothing."""
+        self._site.world.fabric.reset(self.host)
+        self.host.power_off()
+
+    async def kill(self) -> None:
+        """Kill the component as SIGKILL does, and wait until it has stopped."""
+        self.halt()
+        await self.host.until_stopped()
+
+    async def crash(self) -> None:
+        """Stop the host as a power failure does: it sends nothing more."""
+        await self.host.crash()
+
+
+def etcd_host(site: Site, plan: ClusterPlan) -> Component:
+    """Return the host of the plan's etcd."""
+    run = functools.partial(etcd_role.run, plan, transport=site.control)
+    return Component(site, "etcd", run, plan.etcd_host)
+
+
+class NodeHost(Component):
+    """A ``Node`` and its ``Platform``; ``node`` is replaced by every ``start``."""
+
+    node: Node
+
+    def __init__(self, site: Site, config: NodeConfig) -> None:
+        self.config = config
+        self.address = format_ip(config.ip)
+        # Of the link transport; a change applies at the next start.
+        self.mtu = MTU
+        self.control: ControlTransport = site.control
+        addresses = (config.host, self.address) if site.direct else (config.host,)
+        super().__init__(site, config.name, self._boot, *addresses)
+
+    def _boot(self, env: RoleEnv) -> Coroutine[Any, Any, None]:
+        self.node = Node(self.config, env, self)
+        return self.node.run()
+
+    async def kill(self) -> None:
+        """Kill the node's programs: its kernel resets their connections."""
+        if self.host.is_up:
+            self.node.crash()
+        await self.host.until_stopped()
+
+    def link(
+        self,
+        kernel: Kernel,
+        device: LinkDevice,
+        on_unknown_source: Callable[[Address, bytes], None],
+    ) -> LinkTransport:
+        """See ``Platform``."""
+        return SimTransport(
+            self._site.segment,
+            self.host,
+            kernel,
+            device,
+            self.config.host,
+            vxlan_port=self.config.vxlan_port,
+            carrier_port=self.config.carrier_port,
+            on_unknown_source=on_unknown_source,
+        )
+
+    async def find_peers(self, own: UnderlayEntry, report: OnChange, barrier: Gathering) -> None:
+        """See ``Platform``."""
+        await self._site.follow_peers(own, report)
+
+    def daemon_sockets(self, network: StackNetwork) -> StackNetwork:
+        """See ``Platform``."""
+        site = self._site
+        if not site.direct:
+            return network
+        return DirectNetwork(self.node.kernel.root, site.world.loop, self.address, site.direct)
