@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
-    from podwire.emulator.net.stack.sock.ping import EchoAnswer, PingSocket
+    from podwire.emulator.net.stack.sock.ping import EchoResponse, PingSocket
 
 KINDS: Final = ("tcp", "icmp", "udp")
 TOKEN_BYTES: Final = 16
@@ -147,7 +147,7 @@ async def send_ping(sock: PingSocket, probe: Probe, timeout_s: float) -> ProbeRe
     return _ping_answer(answer)
 
 
-def _ping_answer(answer: EchoAnswer) -> ProbeResult:
+def _ping_answer(answer: EchoResponse) -> ProbeResult:
     source = format_ip(answer.source)
     if answer.icmp_type == icmpv4.ECHO_REPLY:
         return ProbeResult(
@@ -156,7 +156,7 @@ def _ping_answer(answer: EchoAnswer) -> ProbeResult:
     return ProbeResult(False, f"response: {_icmp_error_text(answer)} from {source}", answered=True)
 
 
-def _icmp_error_text(answer: EchoAnswer) -> str:
+def _icmp_error_text(answer: EchoResponse) -> str:
     if answer.icmp_type == icmpv4.TIME_EXCEEDED:
         return "time exceeded"
     if answer.icmp_type == icmpv4.UNREACHABLE:

@@ -15,7 +15,7 @@ from podwire.emulator.net.stack.kernel import Kernel
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
-    from podwire.emulator.net.stack.sock.ping import EchoAnswer
+    from podwire.emulator.net.stack.sock.ping import EchoResponse
 
 MAX_TURNS = 1000
 
@@ -134,7 +134,7 @@ class Segment:
 
     def ping(
         self, ns: NetNs, dst: str, *, size: int = 56, ttl: int = 64, df: bool = True
-    ) -> EchoAnswer | None:
+    ) -> EchoResponse | None:
         """Send one echo request and wait up to 5 s for what comes back."""
         sock = ns.sockets.ping_open()
         sock.send(parse_ip(dst), 1, bytes(size), ttl=ttl, dont_fragment=df)

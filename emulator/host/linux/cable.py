@@ -102,7 +102,7 @@ class Cable(LocalDelivery):
     # -- from the real programs --------------------------------------------------------------------
 
     def _read(self) -> None:
-        room = MAX_BYTES_PER_TURN
+        budget = MAX_BYTES_PER_TURN
         for _ in range(MAX_FRAMES_PER_TURN):
             try:
                 frame = os.read(self._descriptor, MAX_FRAME)
@@ -113,18 +113,18 @@ class Cable(LocalDelivery):
                 break
             for data, gso_size in read_frame(frame):
                 self._send(data, gso_size)
-            room -= len(frame)
-            if room <= 0 or self._descriptor < 0:
+            budget -= len(frame)
+            if budget <= 0 or self._descriptor < 0:
                 break
         self._ns.kernel.wake()
 
     def _send(self, data: bytes, gso_size: int) -> None:
         if ipv4.is_fragment(data):
             # Like connection tracking, the packet path wants whole packets from programs.
-            whole = self._ns.ip.defragment(Packet(data))
-            if whole is None:
+            complete = self._ns.ip.defragment(Packet(data))
+            if complete is None:
                 return
-            data = whole.data
+            data = complete.data
         drop = self._ns.output(data, gso_size=gso_size)
         if drop is not None and drop.icmp is not None:
             # An emulated socket gets an errno; of ICMP the real kernel makes the same.

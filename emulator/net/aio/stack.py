@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.net.stack.sock.listener import TcpListener
-    from podwire.emulator.net.stack.sock.ping import EchoAnswer, PingSocket
+    from podwire.emulator.net.stack.sock.ping import EchoResponse, PingSocket
     from podwire.emulator.net.stack.sock.table import SocketTable
 
     Resolver = Callable[[str], Awaitable[Sequence[str]]]
@@ -57,7 +57,7 @@ class StackNamespace(Protocol):
 class PingResult(NamedTuple):
     """The answer to an echo request, and the round-trip time in seconds."""
 
-    answer: EchoAnswer
+    answer: EchoResponse
     rtt_s: float
 
     @property
@@ -184,7 +184,7 @@ class StackPing:
             parse_ip(dst), seq, data, ttl=ttl, dont_fragment=dont_fragment, split=split
         )
 
-    async def receive(self) -> EchoAnswer:
+    async def receive(self) -> EchoResponse:
         """Wait for the next reply or ICMP error."""
         while (answer := self._socket.receive()) is None:
             self._arrived.clear()

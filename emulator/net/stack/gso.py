@@ -28,7 +28,7 @@ _LENGTH_IDENT = struct.Struct("!HH")
 
 
 def segments(data: bytes, gso_size: int, prefix: bytes = b"") -> list[bytes]:
-    """Split a super-segment into whole IPv4 packets with their own headers and checksums.
+    """Split a super-segment into complete IPv4 packets, each with its own headers and checksums.
 
     ``data`` is an IPv4 packet with a TCP segment; its TCP checksum is ignored.  Each packet is
     preceded by ``prefix``.
@@ -211,13 +211,13 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
     ip_mid, ip_tail, ack, window = first[6:10], first[12:24], first[28:33], first[34:36]
     options = first[40:start]
     seq = int.from_bytes(first[24:28], "big")
-    room = MAX_LENGTH - start
+    space = MAX_LENGTH - start
     flags = 0
     for number in range(position, len(packets)):
         data = packets[number]
         length = len(data) - start
         if (
-            not 0 < length <= min(size, room)
+            not 0 < length <= min(size, space)
             or data[6:10] != ip_mid
             or data[12:24] != ip_tail
             or data[28:33] != ack
@@ -231,7 +231,7 @@ def _run(packets: Sequence[bytes], position: int) -> tuple[list[bytes], int]:
         payloads.append(data[start:])
         flags = data[33]
         seq = (seq + length) & 0xFFFFFFFF
-        room -= length
+        space -= length
         if flags & PSH or length < size:
             break
     return payloads, flags

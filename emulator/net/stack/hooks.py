@@ -1,4 +1,4 @@
-"""The interfaces between the IPv4 path, netfilter with its five hooks, and the sockets."""
+"""The interfaces between the IP path, netfilter with its five hooks, and the sockets."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class NamespaceView(Protocol):
         """The same where only the addresses of one device are local."""
 
     def reverse_path_ok(self, src: int, dev: str, *, loose: bool, accept_local: bool) -> bool:
-        """True if an answer to ``src`` would leave by ``dev``, or anywhere if ``loose``."""
+        """True if a reply to ``src`` would leave by ``dev``, or anywhere if ``loose``."""
 
     def primary_address(self, dev: str, dst: int) -> int | None:
         """The address MASQUERADE takes on ``dev`` for a packet to ``dst``; None if it has none."""
@@ -52,7 +52,7 @@ class NamespaceView(Protocol):
 
 
 class PacketFilter(Protocol):
-    """What the IPv4 path uses of netfilter: one call for each hook, conntrack and NAT included.
+    """What the IP path uses of netfilter: one call for each hook, conntrack and NAT included.
 
     ``Hook.PREROUTING`` and ``Hook.OUTPUT`` look up or create the conntrack entry before the tables
     run; ``INPUT`` and ``POSTROUTING`` confirm it.  The packet is changed in place.
@@ -62,7 +62,7 @@ class PacketFilter(Protocol):
 
 
 class LocalDelivery(Protocol):
-    """What the IPv4 path uses of the sockets of a namespace."""
+    """What the IP path uses of the sockets of a namespace."""
 
     def deliver(self, packet: Packet) -> Drop | None:
         """Take a UDP or TCP packet addressed to this namespace.

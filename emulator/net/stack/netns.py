@@ -54,7 +54,7 @@ _FULL_TABLES = {
 }
 
 
-class _Way(NamedTuple):
+class _CachedRoute(NamedTuple):
     dst: int
     generation: int
     route: Route | None
@@ -69,7 +69,7 @@ class NetNs:
 
     def __init__(self, kernel: Kernel, name: str) -> None:
         self.kernel = kernel
-        self._last_way = _Way(0, -1, None, None)
+        self._last_route = _CachedRoute(0, -1, None, None)
         self.name = name
         self.sysctl = Sysctl(kernel)
         # Only of reasons that occurred: most pods never drop anything.
@@ -289,26 +289,26 @@ class NetNs:
 
     def source_address(self, dst: int) -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""
-        return self._way_to(dst).source
+        return self._cached_route(dst).source
 
-    def _way_to(self, dst: int) -> _Way:
-        """What sockets ask for each datagram; the last answer holds until something changes."""
-        way = self._last_way
-        if way.dst != dst or way.generation != self.kernel.generation:
+    def _cached_route(self, dst: int) -> _CachedRoute:
+        """Look up the route for a socket's datagram; the last result is cached until a change."""
+        cached = self._last_route
+        if cached.dst != dst or cached.generation != self.kernel.generation:
             route = self.route_output(dst)
             source = None
             if route is not None and route.type not in REJECTING_ROUTES:
                 source = self.preferred_source(route, dst)
-            way = self._last_way = _Way(dst, self.kernel.generation, route, source)
-        return way
+            cached = self._last_route = _CachedRoute(dst, self.kernel.generation, route, source)
+        return cached
 
-    def route_refusal(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int) -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
         route = self.route_output(dst)
         if route is None:
             return DropReason.NO_ROUTE
-        refusal = REJECTING_ROUTES.get(route.type)
-        return refusal[0] if refusal is not None else None
+        rejection = REJECTING_ROUTES.get(route.type)
+        return rejection[0] if rejection is not None else None
 
     def preferred_source(self, route: Route, dst: int) -> int | None:
         """The source a route gives to packets for ``dst``."""
@@ -330,7 +330,7 @@ class NetNs:
 
     def route_mtu(self, dst: int) -> int:
         """The MTU of the route to ``dst``, in bytes; 576 without a route."""
-        route = self._way_to(dst).route
+        route = self._cached_route(dst).route
         if route is None or not route.dev:
             return 576
         if route.type is RouteType.LOCAL:
@@ -423,7 +423,7 @@ class NetNs:
     # -- what sockets use ------------------------------------------------------------------------
 
     def output(self, data: bytes, *, gso_size: int = 0) -> Drop | None:
-        """Send a whole IPv4 packet made here; a Drop says why it was not sent."""
+        """Send a locally generated IP packet; return a Drop if it was not sent."""
         kernel = self.kernel
         kernel.enter()
         try:
@@ -459,7 +459,7 @@ class NetNs:
             self.icmp.send_reset(packet)
 
     def report_full(self, table: str, detail: str) -> None:
-        """Report that a table has no room for an entry, as Linux does in the kernel log."""
+        """Report that a table is full, as Linux does in the kernel log."""
         where = "" if self is self.kernel.root else f" of namespace {self.name}"
         self.kernel.on_table_full(f"{table}{where}", f"{table}{where} is full: {detail}")
 

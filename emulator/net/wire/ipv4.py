@@ -31,6 +31,7 @@ UDP: Final = 17
 PLAIN_HEADER: Final[struct.Struct] = struct.Struct("!B5xHBB2xIIHH")
 PLAIN_FIRST_BYTE: Final = 0x45
 _HEADER: Final = struct.Struct("!BBHHHBBHII")
+_ADDRESS: Final = struct.Struct("!I")
 _FIELDS: Final = struct.Struct("!B5xHBB2xII")
 # Options copied into every fragment have this bit (RFC 791 section 3.1).
 _OPTION_COPIED = 0x80
@@ -113,14 +114,16 @@ def protocol(data: bytes) -> int:
     return data[9]
 
 
-def source(data: bytes) -> int:
+def source(data: bytes) -> Addr:
     """Return the source address."""
-    return int.from_bytes(data[12:16], "big")
+    ip: Addr = _ADDRESS.unpack_from(data, 12)[0]
+    return ip
 
 
-def destination(data: bytes) -> int:
+def destination(data: bytes) -> Addr:
     """Return the destination address."""
-    return int.from_bytes(data[16:20], "big")
+    ip: Addr = _ADDRESS.unpack_from(data, 16)[0]
+    return ip
 
 
 def is_fragment(data: bytes) -> bool:

@@ -108,7 +108,7 @@ class Host:
     def source_address(self, dst: int) -> int | None:
         return dst if dst >> 24 == 127 else self.ip if dst >> 24 == 10 else None
 
-    def route_refusal(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int) -> DropReason | None:
         return None if self.source_address(dst) else DropReason.NO_ROUTE
 
     def route_mtu(self, dst: int) -> int:

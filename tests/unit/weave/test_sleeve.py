@@ -196,14 +196,14 @@ def test_a_packet_that_may_be_cut_is() -> None:
 
 
 def test_the_sender_of_another_learns_the_mtu() -> None:
-    answer = oversize.refuse(packet(3000, ipv4.DF), 1438)
+    answer = oversize.too_big_error(packet(3000, ipv4.DF), 1438)
     assert answer is not None
     assert answer[:12] == FRAME[6:12] + FRAME[:6]
     outer = ipv4.Ipv4.parse(answer[14:])
     assert (outer.src, outer.dst) == (0x0A2C0001, 0x0A200001)
     error = icmpv4.Icmp.parse(answer[34:])
     assert (error.type, error.code, error.mtu) == (3, 4, 1438)
-    assert oversize.refuse(FRAME, 1438) is None
+    assert oversize.too_big_error(FRAME, 1438) is None
 
 
 # -- switching -------------------------------------------------------------------------------------

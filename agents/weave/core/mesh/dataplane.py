@@ -82,7 +82,7 @@ class DataPlane:
             and frame.source == self._own
             and not ethernet.is_group(ethernet.destination(frame.frame))
         ):
-            answer = oversize.refuse(frame.frame, link.mtu)
+            answer = oversize.too_big_error(frame.frame, link.mtu)
             if answer is not None:
                 self._frames.append(answer)
 

@@ -1,4 +1,4 @@
-"""Frames that are too big for the way to a neighbour."""
+"""Handles frames that exceed the MTU of the link to a peer."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ _QUOTED = 68
 
 
 def fragment(frame: bytes, mtu: int) -> list[bytes]:
-    """Cut the packet in a frame; nothing if it must not be cut."""
+    """Fragment the packet in a frame; return nothing if it has DF or is not IPv4."""
     packet = _packet_in(frame)
     if packet is None or ipv4.Ipv4.parse(packet).frag & ipv4.DF:
         return []
-    return [frame[:HEADER_LEN] + piece for piece in ipv4.fragment(packet, mtu)]
+    return [frame[:HEADER_LEN] + each for each in ipv4.fragment(packet, mtu)]
 
 
-def refuse(frame: bytes, mtu: int) -> bytes | None:
-    """The frame that tells its sender the MTU, as if it came from whom the frame was for."""
+def too_big_error(frame: bytes, mtu: int) -> bytes | None:
+    """Return a frame that reports the MTU to the sender, in the name of the destination."""
     packet = _packet_in(frame)
     if packet is None:
         return None
     source, destination = ipv4.source(packet), ipv4.destination(packet)
     error = icmpv4.error(icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED, packet[:_QUOTED], mtu=mtu)
-    answer = ipv4.build(destination, source, ipv4.ICMP, error.emit())
+    response = ipv4.build(destination, source, ipv4.ICMP, error.emit())
     request = Frame.parse(frame)
-    return Frame(request.src, request.dst, ETHERTYPE_IPV4, answer).emit()
+    return Frame(request.src, request.dst, ETHERTYPE_IPV4, response).emit()
 
 
 def _packet_in(frame: bytes) -> bytes | None:

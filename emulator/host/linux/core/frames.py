@@ -36,7 +36,7 @@ class Sent(NamedTuple):
 
 
 def ethernet_header(mac: bytes) -> bytes:
-    """The header of every frame: the device asks nobody for addresses, so both are its own."""
+    """Return the header of every frame; the device has no ARP, so both addresses are its own."""
     return mac + mac + ETHERTYPE_IPV4.to_bytes(2, "big")
 
 
@@ -54,7 +54,7 @@ def read_frame(frame: bytes) -> list[Sent]:
     if kind == GSO_TCPV4 and gso_size and _payload(data, start) > gso_size:
         return [Sent(data, gso_size)]
     if kind == GSO_UDP_L4 and gso_size:
-        return [Sent(piece) for piece in cut_datagrams(data, gso_size)]
+        return [Sent(datagram) for datagram in split_datagrams(data, gso_size)]
     if flags & NEEDS_CSUM:
         return [Sent(complete_checksum(data, start, csum_offset))]
     return [Sent(data)]
@@ -102,7 +102,7 @@ def complete_checksum(data: bytes, start: int, offset: int) -> bytes:
     return b"".join((data[:at], value.to_bytes(2, "big"), data[at + _CHECKSUM_LEN :]))
 
 
-def cut_datagrams(data: bytes, size: int) -> list[bytes]:
+def split_datagrams(data: bytes, size: int) -> list[bytes]:
     """The datagrams, of ``size`` bytes each, that a program has sent as one (UDP_SEGMENT)."""
     start = ipv4.header_length(data)
     body = start + udp.HEADER_LEN

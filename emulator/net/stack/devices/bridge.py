@@ -1,4 +1,4 @@
-"""A learning bridge without spanning tree, and what br_netfilter adds to it.
+"""A learning bridge without spanning tree, with the hooks of br_netfilter.
 
 Source: net/bridge/br_input.c, br_forward.c, br_fdb.c, br_netfilter_hooks.c.  With
 net.bridge.bridge-nf-call-iptables bridged IPv4 packets pass PREROUTING, FORWARD and POSTROUTING
@@ -124,10 +124,10 @@ class Bridge(Device):
                 return False
         packet = skb.as_packet(self.name)
         packet.physdev_in = port.name
-        whole = ns.ip.defragment(packet)
-        if whole is None:
+        complete = ns.ip.defragment(packet)
+        if complete is None:
             return False
-        packet = whole
+        packet = complete
         before = packet.dst
         drop = ns.ip.hook(Hook.PREROUTING, packet, self.name, "")
         if drop is not None:
@@ -223,9 +223,9 @@ class Bridge(Device):
             if skb.packet is not None and not skb.packet.frag & ipv4.DF:
                 # br_nf_dev_queue_xmit: a packet reassembled for connection tracking is fragmented
                 # again.
-                for piece in ipv4.fragment(skb.data, out.mtu):
+                for fragment in ipv4.fragment(skb.data, out.mtu):
                     part = skb.copy()
-                    part.data = piece
+                    part.data = fragment
                     out.transmit(part)
                 return
             # is_skb_forwardable: no ICMP error, as a bridge is not a router.

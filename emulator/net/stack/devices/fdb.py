@@ -83,9 +83,9 @@ class Fdb:
     def _age(self) -> None:
         """Forget what has not been seen for ``ageing_s``."""
         now = self._kernel.clock()
-        learnt = [e for e in self.entries.values() if not e.permanent and not e.local]
+        learned = [e for e in self.entries.values() if not e.permanent and not e.local]
         seen_at = None
-        for entry in learnt:
+        for entry in learned:
             if entry.updated_at + self.ageing_s <= now:
                 del self.entries[entry.mac]
                 self._kernel.invalidate_flows()

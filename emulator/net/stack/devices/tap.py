@@ -1,7 +1,7 @@
-"""tap: a device whose wire is a program.
+"""The tap device, which exchanges frames with a program.
 
-What is sent through it goes to the program that has attached itself, frame by frame, as from
-/dev/net/tun; what the program writes arrives.  Nobody attached is like a cable without an end.
+Transmitted frames go to the attached program one by one, as with /dev/net/tun, and frames that the
+program writes are received.  Without a program, the device drops what it should transmit.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Tap(Device):
         return self.up and self._program is not None
 
     def attach(self, program: Callable[[bytes], None] | None) -> None:
-        """Give each frame to ``program``, in place of another one; None: nobody reads any more."""
+        """Send frames to ``program``, replacing the previous one; None detaches it."""
         self._program = program
         if self.master is not None:
             self.master.port_changed()
@@ -47,7 +47,7 @@ class Tap(Device):
     def write(self, *frames: bytes) -> None:
         """Receive frames from the program; consecutive TCP segments are joined, as GRO does.
 
-        Raises UsageError for one without a whole header, like EINVAL of write(2).
+        Raises UsageError for a truncated header, like EINVAL of write(2).
         """
         short = next((frame for frame in frames if len(frame) < HEADER_LEN), None)
         if short is not None:

@@ -1,4 +1,4 @@
-"""vxlan and ipip: devices whose frames leave inside packets of their namespace.
+"""The vxlan and ipip tunnel devices, which encapsulate traffic in IP packets.
 
 Source: drivers/net/vxlan/vxlan_core.c, net/ipv4/ipip.c.
 """

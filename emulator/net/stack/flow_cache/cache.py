@@ -1,16 +1,16 @@
 """The flow cache: what the slow path decided for one packet, repeated for the next ones.
 
 Theory of operation.  The first packet of a flow goes through every layer with a FlowLog, in which
-each stage records what repeating it needs: counters, connections, learnt FDB entries, the smallest
+each stage records what repeating it needs: counters, connections, learned FDB entries, the smallest
 MTU, and where the packet came out.  If every stage can be repeated, the differences between the
 packet that went in and the one that came out (addresses, ports, TTL, bytes in front) become a
 ``FlowEntry``, found by the header bytes that decide how a packet is handled.  Batches of equal
-datagrams of one flow are then rewritten with one struct call a packet; TCP segments for a local
+datagrams of one flow are then rewritten with one struct call per packet; TCP segments for a local
 socket are joined to super-segments as GRO does.  Checksums are verified before they are adjusted,
 so a corrupt packet takes the slow path and is dropped there.
 
-An entry is void when anything changed (the kernel's generation), when its connection has changed in
-conntrack, or while somebody captures or traces.  Packets with SYN, FIN or RST, with IP options,
+An entry is invalid after any configuration change (the kernel's generation), after a change of its
+conntrack entry, and during a capture or trace.  Packets with SYN, FIN or RST, with IP options,
 fragments and ICMP other than pings always take the slow path.
 """
 
@@ -65,7 +65,7 @@ class FlowCache:
         return not kernel.observed
 
     def _is_new(self, key: _Key, data: bytes, at: int) -> bool:
-        """True for the first datagram of a flow: a question and its answer need no entry."""
+        """True for the first datagram of a flow: a single query and response need no entry."""
         if protocol_at(data, at) != UDP or key in self._seen:
             return False
         if len(self._seen) >= MAX_ENTRIES:

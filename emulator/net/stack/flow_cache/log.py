@@ -19,7 +19,7 @@ class FlowLog:
     queue) sets ``cacheable`` to False.
 
     ``lengths`` has, for each counter, the bytes it counted; ``connections`` what conntrack must
-    refresh (connection, reply, bytes); ``fdb_entries`` the FDB entries learnt from the packet;
+    refresh (connection, reply, bytes); ``fdb_entries`` the FDB entries learned from the packet;
     ``max_length`` the longest packet, as it came in, that no device has to fragment; ``outputs``
     where the packet went, a FlowOutput for each copy; ``tunnel`` the IP-in-IP device that wrote the
     outer header in the output's ``prefix``.

@@ -1,6 +1,6 @@
 """The routing tables of one namespace: longest prefix first, then metric, then order of arrival.
 
-Two tables as every namespace has: ``local`` (filled by addresses, looked up first) and ``main``.
+Every namespace has two tables: ``local`` (filled by addresses, looked up first) and ``main``.
 Source: net/ipv4/fib_trie.c; the order of a dump is the trie's, prefixes ascending, longer ones of
 the same network first.
 """
@@ -98,7 +98,7 @@ class Route:
     """One route.  ``scope`` "" means the one iproute2 derives: link without a gateway, else global.
 
     ``linkdown`` is set in dumps only: the device has no carrier.  A route with ``nexthops`` has no
-    device or gateway of its own; lookups answer with one of its ``paths``.
+    device or gateway of its own; lookups return one of its ``paths``.
     """
 
     dst: Prefix
@@ -165,7 +165,7 @@ class Fib:
     __slots__ = ("_by_length", "_count", "_lengths", "multipaths", "on_change")
 
     def __init__(self) -> None:
-        # Told of each route that was added (1) or removed (-1), as rtnetlink's listeners are.
+        # Called for each route that is added (1) or removed (-1), like a listener of rtnetlink.
         self.on_change: Callable[[Route, int], None] | None = None
         self._by_length: dict[int, dict[int, list[Route]]] = {}
         # (mask, routes by network), longest first: what a lookup walks.

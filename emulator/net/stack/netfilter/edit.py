@@ -355,7 +355,7 @@ class TableEdit:
         if spec.target is not None:
             extensions.append(spec.target)
         for each in extensions:
-            if (each.tables and table not in each.tables) or each.kernel_refuses(scope):
+            if (each.tables and table not in each.tables) or each.kernel_rejects(scope):
                 raise TransactionError(
                     f"{operation} failed (Invalid argument): rule in chain {chain}"
                 )

@@ -104,7 +104,7 @@ class Extension:
         """Return the text of ``iptables -L``; "" for none."""
         return ""
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         """True if the kernel would answer EINVAL for the extension in such a rule."""
         return False
 

@@ -87,7 +87,7 @@ def _destination(route: Route) -> str:
 
 
 # Errors of ``ip route get`` for routes that reject packets: the errno of the route's type.
-_REFUSALS = {
+_ROUTE_ERRORS = {
     RouteType.BLACKHOLE: "RTNETLINK answers: Invalid argument",
     RouteType.UNREACHABLE: "RTNETLINK answers: No route to host",
     RouteType.PROHIBIT: "RTNETLINK answers: Permission denied",
@@ -103,8 +103,8 @@ def render_route_get(
     route = ns.route_output(dst, oif)
     if route is None:
         return "", "RTNETLINK answers: Network is unreachable"
-    if route.type in _REFUSALS:
-        return "", _REFUSALS[route.type]
+    if route.type in _ROUTE_ERRORS:
+        return "", _ROUTE_ERRORS[route.type]
     pad = " " if style == "legacy" else ""
     text = "" if route.type is RouteType.UNICAST else f"{route.type} "
     text += f"{format_ip(dst)} "

@@ -17,7 +17,7 @@ class SocketNamespace(Protocol):
     def source_address(self, dst: int) -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""
 
-    def route_refusal(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int) -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
 
     def route_mtu(self, dst: int) -> int:

@@ -23,7 +23,7 @@ MAX_QUEUED: Final = 1024
 MAX_PAYLOAD: Final = 65535 - 20 - 8
 
 
-class EchoAnswer(NamedTuple):
+class EchoResponse(NamedTuple):
     """What came back for an echo request: a reply (type 0) or an ICMP error.
 
     ``source`` is who sent it, ``ttl`` its TTL on arrival, ``seq`` the request's sequence number,
@@ -51,7 +51,7 @@ class PingSocket:
 
     def __init__(self, sockets: PingSockets, ident: int, source: int) -> None:
         self._sockets = sockets
-        self._queue: deque[EchoAnswer] = deque()
+        self._queue: deque[EchoResponse] = deque()
         self.ident = ident
         self.source = source
         self.notify: Callable[[], None] = _nothing
@@ -73,14 +73,14 @@ class PingSocket:
         """
         self._sockets.transmit(self, dst, seq, data, ttl, dont_fragment, split)
 
-    def put(self, answer: EchoAnswer) -> None:
+    def put(self, response: EchoResponse) -> None:
         """Queue what came back."""
         if len(self._queue) < MAX_QUEUED:
-            self._queue.append(answer)
+            self._queue.append(response)
             self.notify()
 
-    def receive(self) -> EchoAnswer | None:
-        """Return the oldest answer, None if there is none."""
+    def receive(self) -> EchoResponse | None:
+        """Return the oldest response, None if there is none."""
         return self._queue.popleft() if self._queue else None
 
     def close(self) -> None:
@@ -158,7 +158,7 @@ class PingSockets:
         sock = self._sockets.get(icmpv4.ident_of(data, at))
         if sock is not None and kind == icmpv4.ECHO_REPLY:
             seq, body = icmpv4.seq_of(data, at), data[at + icmpv4.HEADER_LEN :]
-            sock.put(EchoAnswer(kind, code, packet.src, packet.ttl, seq, size, body))
+            sock.put(EchoResponse(kind, code, packet.src, packet.ttl, seq, size, body))
 
     def icmp_error(
         self, packet: Packet, icmp_type: int, code: int, mtu: int, quoted: Packet
@@ -168,4 +168,4 @@ class PingSockets:
         sock = self._sockets.get(icmpv4.ident_of(data, at))
         if sock is not None and data[at] == icmpv4.ECHO_REQUEST:
             seq, size = icmpv4.seq_of(data, at), packet.payload_len
-            sock.put(EchoAnswer(icmp_type, code, packet.src, packet.ttl, seq, size, b"", mtu))
+            sock.put(EchoResponse(icmp_type, code, packet.src, packet.ttl, seq, size, b"", mtu))

@@ -1,9 +1,9 @@
 """All sockets of one network namespace: demultiplexing, listeners, timers, output.
 
-Input never sends.  A connection that has something to send is put into the output queue, and
-``poke`` tells the driver; the driver calls ``handle_timer`` soon after, which fires what is due and
-drains the queue.  So a burst of input costs one round of output, and two sockets of one host cannot
-recurse into each other.
+Input never sends.  A connection with pending output is put into the output queue, and ``poke``
+notifies the driver, which then calls ``handle_timer`` to fire due timers and drain the queue.  A
+burst of input therefore costs one round of output, and two sockets of one host cannot recurse into
+each other.
 """
 
 from __future__ import annotations
@@ -117,13 +117,13 @@ class SocketTable(LocalDelivery):
 
         ``iss`` chooses the first sequence number, by which a trace recognizes its probe.
 
-        Raises OSError: ENETUNREACH or what its route refuses with, EADDRNOTAVAIL (address not
+        Raises OSError: ENETUNREACH or the error of a rejecting route, EADDRNOTAVAIL (address not
         ours, no port left), EADDRINUSE, ENOBUFS.
         """
         if local.ip and not self._ns.is_local(local.ip):
             raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
         source = local.ip or self._ns.source_address(remote.ip)
-        if source is None or (local.ip and self._ns.route_refusal(remote.ip) is not None):
+        if source is None or (local.ip and self._ns.route_rejection(remote.ip) is not None):
             raise unreachable_error(self._ns, remote.ip)
         if len(self._connections) >= MAX_CONNECTIONS:
             raise OSError(errno.ENOBUFS, "No buffer space available")
@@ -278,15 +278,15 @@ class SocketTable(LocalDelivery):
         listener.half_open -= 1
 
     def _reset(self, key: Key, segment: Segment) -> None:
-        """Answer a segment for no connection (RFC 9293 section 3.10.7.1)."""
+        """Reset the sender of a segment without a connection (RFC 9293 section 3.10.7.1)."""
         if len(self._replies) >= MAX_REPLIES:
             return
         if segment.flags & ACK:
-            answer = Segment(segment.ack, 0, RST, 0)
+            reset = Segment(segment.ack, 0, RST, 0)
         else:
-            answer = Segment(0, (segment.seq + segment.length) & SEQ_MASK, RST | ACK, 0)
+            reset = Segment(0, (segment.seq + segment.length) & SEQ_MASK, RST | ACK, 0)
         self._ident = (self._ident + 1) & 0xFFFF
-        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, answer))
+        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, reset))
         self._poke()
 
     def icmp_error(self, packet: Packet) -> None:
@@ -329,7 +329,7 @@ class SocketTable(LocalDelivery):
                 self._poke()
 
     def get_timer(self) -> float | None:
-        """Return when to call ``handle_timer``: at once if output waits."""
+        """Return when to call ``handle_timer``: immediately if output is pending."""
         if self._ready or self._replies:
             return self._clock()
         heap = self._heap
@@ -414,7 +414,7 @@ class SocketTable(LocalDelivery):
     # -- closing -------------------------------------------------------------------------------
 
     def remove_listener(self, listener: TcpListener) -> None:
-        """Stop a listener; connections that nobody accepted are reset."""
+        """Stop a listener; unaccepted connections are reset."""
         if self._listeners.get(listener.local) is not listener:
             return
         del self._listeners[listener.local]

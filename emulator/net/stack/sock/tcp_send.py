@@ -22,9 +22,9 @@ DUP_THRESH: Final = 3  # RFC 5681, RFC 6675
 # A super-segment leaves the host as one send of VXLAN datagrams: at most 65,507 bytes (UDP over
 # IPv4) with headers of up to 100 bytes (IP, TCP with options, Ethernet, VXLAN) before each piece,
 # and at most 64 datagrams (UDP_MAX_SEGMENTS).
-GSO_MAX_PIECES: Final = 64
+GSO_MAX_SEGMENTS: Final = 64
 GSO_MAX_BYTES: Final = 65507
-GSO_PIECE_HEADERS: Final = 100
+GSO_SEGMENT_HEADERS: Final = 100
 
 
 class Recovery(enum.Enum):
@@ -108,7 +108,7 @@ class Sender:
         """The largest payload of one packet changed (SYN options, PMTU)."""
         self.mss = mss
         self.cc.set_mss(mss)
-        pieces = min(GSO_MAX_PIECES, GSO_MAX_BYTES // (mss + GSO_PIECE_HEADERS))
+        pieces = min(GSO_MAX_SEGMENTS, GSO_MAX_BYTES // (mss + GSO_SEGMENT_HEADERS))
         self.gso_bytes = max(1, pieces) * mss
 
     @property

@@ -25,7 +25,7 @@ DATAGRAM_OVERHEAD: Final = 512
 # Reports waiting for a socket that asked for them (IP_RECVERR); older ones are dropped.
 MAX_REPORTS: Final = 64
 # What sendto(2) and connect(2) make of a drop (net/ipv4/fib_semantics.c fib_props for routes).
-_REFUSED: Final = {
+_SEND_ERRORS: Final = {
     DropReason.NO_ROUTE: (errno.ENETUNREACH, "Network is unreachable"),
     DropReason.BLACKHOLE: (errno.EINVAL, "Invalid argument"),
     DropReason.UNREACHABLE: (errno.EHOSTUNREACH, "No route to host"),
@@ -262,10 +262,10 @@ class UdpSockets:
 
 def raise_drop(drop: Drop | None) -> None:
     """Raise the OSError that sendto(2) gives for a dropped packet; most drops give none."""
-    if drop is not None and drop.reason in _REFUSED:
-        raise OSError(*_REFUSED[drop.reason])
+    if drop is not None and drop.reason in _SEND_ERRORS:
+        raise OSError(*_SEND_ERRORS[drop.reason])
 
 
 def unreachable_error(ns: SocketNamespace, dst: int) -> OSError:
     """The OSError of connect(2) for an address without a usable route."""
-    return OSError(*_REFUSED[ns.route_refusal(dst) or DropReason.NO_ROUTE])
+    return OSError(*_SEND_ERRORS[ns.route_rejection(dst) or DropReason.NO_ROUTE])

@@ -30,7 +30,7 @@ MAX_STRUCTS: Final = 64
 
 
 def plain_flow(data: bytes, at: int, end: int) -> bool:
-    """True for what can be cached: whole TCP (ACK, PSH only), UDP or pings without IP options.
+    """True for what can be cached: unfragmented TCP (ACK, PSH), UDP or pings, no IP options.
 
     The packet is ``data[at:end]``: what follows it in a batch is another datagram's.
     """
@@ -146,7 +146,7 @@ class FlowEntry:
     ) -> FlowEntry | None:
         """Make an entry from a packet that begins at ``offset``; None if it cannot be cached.
 
-        ``outer`` says that an IP-in-IP header stands before it.
+        ``outer`` means that an IP-in-IP header precedes it.
         """
         before, after = data[offset:], flow.outputs[0].data
         if len(before) != len(after) or before[2:6] != after[2:6] or after[0] != 0x45:
@@ -323,7 +323,7 @@ class FlowEntry:
         length = size - prefix
         header_len = 20 + (batch[prefix + 32] >> 4) * 4
         mss = length - header_len
-        # The socket refuses a data offset that is too small.
+        # The socket rejects a data offset that is too small.
         if mss <= 0 or header_len < 40:
             return self._one(batch[:size], prefix, now)
         limit = max(1, (gso.MAX_LENGTH - header_len) // mss)
@@ -420,8 +420,8 @@ class FlowEntry:
         else:
             payload = self._outer_out.wrap_gso(rewritten, gso_size)
         if gso_size:
-            whole = GsoPacket(self._peer, self._kind, payload, gso_size, self._src_port)
-            drop = receiver.push_gso(whole)
+            packet = GsoPacket(self._peer, self._kind, payload, gso_size, self._src_port)
+            drop = receiver.push_gso(packet)
         else:
             fields = (self._peer, self._kind, payload, 0, self._src_port)
             drop = receiver.push(tuple.__new__(Egress, fields))

@@ -23,7 +23,7 @@ _VARIABLE = struct.Struct("!2sHH4sH8s")
 
 
 def has_outer(data: bytes, at: int) -> bool:
-    """True for a whole IP-in-IP packet without IP options."""
+    """True for an unfragmented IP-in-IP packet without IP options."""
     return (
         len(data) >= at + 2 * OUTER_LEN
         and data[at] == 0x45
@@ -90,7 +90,7 @@ class OuterWriter:
         self._tunnel = tunnel
 
     def wrap(self, packets: Sequence[bytes]) -> list[bytes]:
-        """Each packet behind a header of its own."""
+        """Prepend an outer header to each packet."""
         first, middle, tail, const = self._first, self._middle, self._tail, self._constant
         number, pack = self._tunnel.next_ident, _VARIABLE.pack
         out: list[bytes] = []
@@ -102,7 +102,7 @@ class OuterWriter:
         return out
 
     def wrap_gso(self, data: bytes, gso_size: int) -> bytes:
-        """A packet behind a header; a super-segment's pieces will have the next identifications."""
+        """Prepend an outer header; a super-segment reserves an identification per segment."""
         (packet,) = self.wrap((data,))
         if gso_size:
             for _ in range((len(data) - 21 - (data[32] >> 4) * 4) // gso_size):

@@ -53,7 +53,7 @@ STEADY: Final = SEEN_REPLY | CONFIRMED
 
 
 class CtState(enum.IntFlag):
-    """The states -m conntrack --ctstate tells apart."""
+    """The states -m conntrack --ctstate distinguishes."""
 
     INVALID = 1
     NEW = 2
@@ -73,7 +73,7 @@ class Connection:
     ``original`` and ``reply`` are its two tuples; ``status`` holds SEEN_REPLY and the like;
     ``packets`` and ``octets`` count [original, reply]; ``expire_at`` is on the kernel's clock.
     ``steady`` is True while a plain packet of either direction would only refresh it: no TCP state
-    to change, the peer has answered, the entry is in the table.
+    to change, the peer has replied, the entry is in the table.
     """
 
     __slots__ = (

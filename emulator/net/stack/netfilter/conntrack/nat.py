@@ -1,6 +1,6 @@
 """Network address translation on top of connection tracking.
 
-Theory of operation (net/netfilter/nf_nat_core.c): NAT happens once a connection.  The first packet
+Theory of operation (net/netfilter/nf_nat_core.c): NAT is set up per connection.  The first packet
 that passes a nat chain gets a ``NatRange``; a tuple within the range that no other connection uses
 is chosen and the connection's reply tuple becomes its inverse.  A packet that matched no rule gets
 a null binding: its own address, with another port only if the tuple is taken.  Every packet is then
@@ -92,7 +92,7 @@ class Nat:
         return self.setup(connection, NatRange(ip, ip), source=source)
 
     def apply(self, packet: Packet, *, source: bool) -> Drop | None:
-        """Rewrite one end of a packet as its connection's tuples say."""
+        """Rewrite one end of a packet according to its connection's tuples."""
         connection = packet.ct
         if connection is None:
             return None

@@ -6,7 +6,7 @@ connection that enters the table only when its first packet leaves the stack.  T
 the inverse of the original one until NAT changes it; NAT needs no state beyond these two tuples.
 An ICMP error belongs to the connection of the packet it quotes.
 
-Packets without a connection are INVALID, or UNTRACKED when the raw table said so.
+Packets without a connection are INVALID, or UNTRACKED if a rule of the raw table marks them.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class ConntrackTable:
         # up.
         self._removal_candidates: Iterator[Connection] = iter(())
         self._sweep_at: float | None = None
-        # The newest unconfirmed connection: an ICMP error or RST the stack sends in answer to its
+        # The newest unconfirmed connection: an ICMP error or RST the stack sends in reply to its
         # first packet belongs to it (the kernel attaches the connection by nf_ct_attach).
         self._newest: Connection | None = None
         self.limit = limit
@@ -148,7 +148,7 @@ class ConntrackTable:
             self.delete(found[0])
             found = None
         if found is None:
-            if local and self._answers_newest(packet, key):
+            if local and self._replies_to_newest(packet, key):
                 packet.ct, packet.ct_reply = self._newest, True
                 return None
             return self._create(packet, key, now)
@@ -229,7 +229,7 @@ class ConntrackTable:
         found = self.lookup(key.inverse())
         return None if found is None else (found[0], not found[1])
 
-    def _answers_newest(self, packet: Packet, key: Tuple) -> bool:
+    def _replies_to_newest(self, packet: Packet, key: Tuple) -> bool:
         newest = self._newest
         return (
             newest is not None
@@ -326,14 +326,14 @@ class ConntrackTable:
         if new == TcpState.IGNORE or (new == TcpState.SYN_SENT and old >= TcpState.TIME_WAIT):
             # The two ends may know better: if the other side acknowledges a SYN let through here,
             # they have begun a new connection.
-            answered = (
+            is_reply = (
                 kind == Segment.SYNACK
                 and connection.last_segment == Segment.SYN
                 and connection.last_reply is not reply
                 and tcp.ack_of(packet.data, packet.header_len) == connection.last_end
             )
             connection.last_segment, connection.last_reply = kind, reply
-            if not answered:
+            if not is_reply:
                 connection.last_end = segment_end(packet)
                 return None
             old, new = TcpState.SYN_SENT, TcpState.SYN_RECV

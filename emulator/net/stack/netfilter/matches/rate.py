@@ -308,7 +308,7 @@ class RecentMatch(Match):
         parts.append(f"name: {self.list_name} side: {side} mask: {format_ip(self.mask)}")
         return " ".join(parts)
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         return self.command in ("set", "remove") and bool(self.seconds or self.hitcount)
 
     @property

@@ -57,7 +57,7 @@ class SctpMatch(Match):
         parts = [ports.listing(label, numeric) for label, ports in ends if ports]
         return " ".join(filter(None, ["sctp", *parts]))
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         return scope.proto != SCTP or scope.proto_inverted
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:

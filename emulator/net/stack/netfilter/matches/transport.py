@@ -220,7 +220,7 @@ class TcpMatch(Match):
             parts.append(f"flags:{sign}{text}")
         return " ".join(filter(None, parts))
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         return scope.proto != TCP or scope.proto_inverted
 
     @property
@@ -288,7 +288,7 @@ class UdpMatch(Match):
         parts = ("udp", self.sport.listing("spt", numeric), self.dport.listing("dpt", numeric))
         return " ".join(filter(None, parts))
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         return scope.proto != UDP or scope.proto_inverted
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:
@@ -345,7 +345,7 @@ class IcmpMatch(Match):
         code = "" if (self.low_code, self.high_code) == (0, 255) else f" code {self.low_code}"
         return f"{label} {self.kind}{code}"
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         return scope.proto != ICMP or scope.proto_inverted
 
     def compile(self, env: RuleEnvironment) -> Predicate | None:

@@ -86,7 +86,7 @@ class RejectTarget(Target):
     def listing(self, numeric: bool) -> str:
         return f"reject-with {self.kind}"
 
-    def kernel_refuses(self, scope: RuleScope) -> bool:
+    def kernel_rejects(self, scope: RuleScope) -> bool:
         return self.kind == "tcp-reset" and (scope.proto != TCP or scope.proto_inverted)
 
     def compile(self, env: RuleEnvironment) -> Action:

@@ -24,7 +24,7 @@ from podwire.emulator.userland.shell.names import ResolveError, resolve
 
 if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackPing
-    from podwire.emulator.net.stack.sock.ping import EchoAnswer
+    from podwire.emulator.net.stack.sock.ping import EchoResponse
 
 # Seconds to wait for the last answers without -W (MAXWAIT in iputils).
 LAST_ANSWER_WAIT_S = 10.0
@@ -417,7 +417,7 @@ class _Session:
         await self._ctx.interrupt.wait()
         self._done.set()
 
-    def _note(self, answer: EchoAnswer) -> None:
+    def _note(self, answer: EchoResponse) -> None:
         source = format_ip(answer.source)
         if answer.icmp_type != 0:
             self._stats.errors += 1
