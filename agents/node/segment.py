@@ -121,7 +121,9 @@ class Segment:
         if item.kind != "carrier" or len(item.payload) < ipv4.HEADER_LEN:
             return None
         # A batch belongs to one flow, so checking its first packet is enough.
-        peer = ipv4.destination(item.payload)
+        dst = ipv4.destination(item.payload)
+        claimant = None if dst in self._local else self._eth0.table.claimant_of(dst)
+        peer = dst if dst in self._remote or claimant is None else claimant
         if peer not in self._remote or ipv4.ttl_of(item.payload) <= 1:
             return None
         batch = item.segmented() if isinstance(item, GsoPacket) else item

@@ -205,3 +205,27 @@ def test_the_source_mac_is_that_of_the_last_hop(sender: int, mac: bytes) -> None
     world.segment.receive_carrier(packet, 0, sender)
     world.segment.receive_vxlan(sender, 40000, bytes(50), 0)
     assert [frame[:12] for frame in frames] == [world.eth0.mac + mac] * 2
+
+
+def test_the_gateway_forwards_a_second_address_to_the_node_that_announced_it() -> None:
+    world, second = World(), parse_ip("10.10.95.250")
+    nics = {}
+    for ip in (FAR, FAR + 1):
+        nic = nics[ip] = world._nic(Kernel("far", clock=lambda: 0, rng=random.Random(3)), ip, None)
+        nic.table.subnet = Prefix.of(ip, 20)
+        nic.peer_set(NODE, world.eth0.mac)
+        world.segment.peer_set(ip, nic.mac)
+
+    def receiver_after_frames_of(ip: int) -> int:
+        for item in nics[ip].take_egress():
+            world.segment.receive_carrier(item.payload, 0, ip)
+        world.send(second)
+        (item,) = world.leaves()
+        return item.dst_ip
+
+    for ip, nic in nics.items():
+        nic.ns.addr_add("eth0", second, 20)
+        assert receiver_after_frames_of(ip) == ip
+    nics[FAR].ns.arp.announce(nics[FAR], second)
+    assert receiver_after_frames_of(FAR) == FAR
+    assert world.eth0.rx.packets == 0

@@ -72,7 +72,7 @@ class Device:
         """Up, down, MTU or master changed; devices that depend on others override it."""
 
     def address_added(self, ip: int) -> None:
-        """The namespace now answers ARP for this address; a NIC reports it to its switch."""
+        """The namespace has added or announced an address; a NIC reports it to its switch."""
 
     def broken_link(self, ip: int) -> str:
         """Why a neighbour cannot be reached, if the device knows it, or ""."""

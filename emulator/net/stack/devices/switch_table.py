@@ -46,8 +46,8 @@ class SwitchTable:
         self._removed: dict[int, bytes] = {}
         # Other source MAC addresses, with their peer and the time of their last frame.
         self._learned: dict[bytes, tuple[int, float]] = {}
-        # Peers that also answer for the address of another machine, by that address.
-        self._claimants: dict[int, set[int]] = {}
+        # By address, the peers that have claimed it; the latest is last.
+        self._claimants: dict[int, list[int]] = {}
         # Peers outside ``subnet`` that broadcast to this NIC, because their own subnet is larger.
         self._joined: set[int] = set()
         self._flood_credit = 0.0
@@ -104,12 +104,17 @@ class SwitchTable:
         if peer in self.peers and not self.is_on_segment(peer):
             self._joined.add(peer)
 
-    def add_claim(self, ip: int, peer: int) -> None:
-        """Send ARP requests for the machine address ``ip`` to ``peer`` too."""
+    def add_claim(self, ip: int, peer: int, *, takes_over: bool) -> None:
+        """Record that ``peer`` answers ARP for ``ip``, in addition to its own address."""
+        if peer not in self.peers:
+            return
         if ip not in self._claimants and len(self._claimants) >= MAX_ENTRIES:
             del self._claimants[next(iter(self._claimants))]
-        if peer in self.peers:
-            self._claimants.setdefault(ip, set()).add(peer)
+        known = self._claimants.get(ip, [])
+        if takes_over:
+            self._claimants[ip] = [*(each for each in known if each != peer), peer]
+        elif peer not in known:
+            self._claimants[ip] = [peer, *known]
 
     # -- forwarding ------------------------------------------------------------------------------
 
@@ -132,8 +137,13 @@ class SwitchTable:
 
     def responders(self, ip: int) -> list[int]:
         """Return the peers that receive ARP requests for the address of a machine."""
-        candidates = (ip, *sorted(self._claimants.get(ip, set()) - {ip}))
+        candidates = (ip, *self._claimants.get(ip, []))
         return [peer for peer in candidates if peer in self.peers and self.is_on_segment(peer)]
+
+    def claimant_of(self, ip: int) -> int | None:
+        """Return the peer to which the gateway of another subnet forwards an additional address."""
+        present = [peer for peer in self._claimants.get(ip, []) if peer in self.peers]
+        return present[-1] if present else None
 
     def segment(self) -> list[int]:
         """Return the peers on the segment; of those that share a NIC, the first."""

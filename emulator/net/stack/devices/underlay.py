@@ -19,6 +19,7 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.addr import ZERO_MAC, format_mac
 from podwire.emulator.net.stack import gso
 from podwire.emulator.net.stack.devices.base import Device
+from podwire.emulator.net.stack.devices.claims import ETHERTYPE_CLAIM, Claims
 from podwire.emulator.net.stack.devices.switch_table import MAX_FLOODED_PER_S, SwitchTable
 from podwire.emulator.net.stack.flow_cache.log import FlowLog, FlowOutput
 from podwire.emulator.net.stack.packet import IPIP, UDP, Drop, DropReason
@@ -42,9 +43,6 @@ MAX_GSO_BYTES: Final = 65507 - 8
 _MAX_HEADERS: Final = 180  # two IPv4 headers and one of TCP, with options
 # How long a peer for which ``needs_proxy`` is true may take to reply to ARP itself.
 PROXY_DELAY_S: Final = 0.05
-# The EtherType of a claim: its sender also answers ARP for the machine address in the payload.
-# Claims update the peers' switch tables, and no namespace sees them (IEEE 802 local experimental).
-ETHERTYPE_CLAIM: Final = 0x88B6
 
 
 class Egress(NamedTuple):
@@ -115,8 +113,7 @@ class Underlay(Device):
         self.permanent_mac = mac
         # The source of packets that come from outside the segment.
         self.gateway_mac = ZERO_MAC
-        # Addresses of other machines that this one has too.
-        self._claims: set[int] = set()
+        self._claims = Claims(self)
         # None while no link is impaired.
         self.impairments: LinkImpairments | None = None
         # Whether a peer accepts GSO packets now.
@@ -130,8 +127,7 @@ class Underlay(Device):
         """Connect the machine with this address and permanent MAC address."""
         self.table.add(ip, mac)
         self.ns.kernel.invalidate_flows()
-        for claimed in self._claims:
-            self._send_claim(claimed, [ip])
+        self._claims.send_to(ip)
         self.ns.neigh.retry(self, ip)
 
     def peer_del(self, ip: int) -> None:
@@ -140,18 +136,17 @@ class Underlay(Device):
         self.ns.kernel.invalidate_flows()
 
     def address_added(self, ip: int) -> None:
-        """Have the peers send this NIC their ARP requests for another machine's address."""
-        if ip != self._own_ip() and self.table.is_machine(ip):
-            self._claims.add(ip)
-            self._send_claim(ip, self.table.segment())
+        """See ``Device``."""
+        self._claims.add(ip)
 
-    def _send_claim(self, ip: int, peers: list[int]) -> None:
-        frame = ethernet.Frame(ZERO_MAC, self.mac, ETHERTYPE_CLAIM, ip.to_bytes(4, "big"))
-        datagram = marked_frame.emit(self._own_ip(), frame.emit())
+    def send_to_switch(self, frame: ethernet.Frame, peers: list[int]) -> None:
+        """Send a frame for the peers' switch tables, whatever the state of the device and links."""
+        datagram = marked_frame.emit(self.own_ip(), frame.emit())
         for peer in peers:
             self._queue_late(Egress(peer, "carrier", datagram, 0))
 
-    def _own_ip(self) -> int:
+    def own_ip(self) -> int:
+        """Return the address by which the peers know this machine."""
         return self.machine_ip or self.ns.address_on(self) or 0
 
     # -- out -------------------------------------------------------------------------------------
@@ -224,7 +219,7 @@ class Underlay(Device):
         drop: Drop | None = None
         for data in gso.outer_segments(skb.data, skb.gso_size) if skb.gso_size else [skb.data]:
             frame = ethernet.Frame(skb.dst, skb.src, skb.ethertype, data)
-            datagram = marked_frame.emit(self._own_ip(), frame.emit())
+            datagram = marked_frame.emit(self.own_ip(), frame.emit())
             for peer in peers:
                 drop = self.push(Egress(peer, "carrier", datagram, 0), skb) or drop
         return drop
@@ -239,7 +234,7 @@ class Underlay(Device):
             if table.was_removed(skb.dst):
                 detail = f"{self.name}: no node has the address {format_mac(skb.dst)}"
                 return Drop(DropReason.UNDERLAY_UNKNOWN_PEER, detail)
-        elif target and target != self._own_ip() and table.is_machine(target):
+        elif target and target != self.own_ip() and table.is_machine(target):
             return table.responders(target)
         peers = table.segment()
         if not table.may_flood(len(peers), now):
@@ -252,14 +247,14 @@ class Underlay(Device):
         is_due = self.table.needs_proxy(peer) and self.ns.neigh.is_resolving(self, peer)
         if is_due and not self.broken_link(peer):
             mac = self.table.peers[peer]
-            reply = arp.Arp(arp.REPLY, mac, peer, self.mac, self._own_ip())
+            reply = arp.Arp(arp.REPLY, mac, peer, self.mac, self.own_ip())
             self.ns.kernel.backlog(self, Skb(self.mac, mac, ETHERTYPE_ARP, reply.emit()))
 
     def _send_packet(self, skb: Skb, peer: int) -> Drop | None:
         """Send unicast IPv4 without its Ethernet header."""
         data = skb.data
         kind, start = "carrier", 0
-        src_port = vxlan_source_port(data, self._own_ip(), peer, self.vxlan_port)
+        src_port = vxlan_source_port(data, self.own_ip(), peer, self.vxlan_port)
         if src_port:
             kind, start = "vxlan", ipv4.header_length(data) + udp.HEADER_LEN
         flow = skb.flow
@@ -317,7 +312,7 @@ class Underlay(Device):
         self, src_ip: int, src_port: int, payload: bytes, flow: FlowLog | None, gso_size: int = 0
     ) -> None:
         """Take one VXLAN datagram through every layer."""
-        ip = self._own_ip()
+        ip = self.own_ip()
         if not ip:
             detail = f"{self.name} has no address"
             self.ns.count_drop(Drop(DropReason.NOT_FOR_US, detail), None)
@@ -378,7 +373,7 @@ class Underlay(Device):
             return
         sender, kernel = src_ip or sender, self.ns.kernel
         if frame.ethertype == ETHERTYPE_CLAIM:
-            self.table.add_claim(int.from_bytes(frame.payload, "big"), sender)
+            self._claims.receive(sender, frame)
             return
         if ethernet.is_group(frame.dst):
             self.table.join(sender)

@@ -57,6 +57,10 @@ class ArpLayer:
         """Undo ``answer_for``; unknown addresses are ignored."""
         self._answered.pop(ip, None)
 
+    def answers(self, ip: int) -> bool:
+        """Report whether an address is local, or a program answers for it."""
+        return ip in self._answered or self._ns.is_local(ip)
+
     def announce(self, dev: Device, ip: int) -> None:
         """Broadcast a gratuitous request and reply, which move ``ip`` to ``dev`` in ARP caches."""
         for op in (REQUEST, REPLY):
@@ -65,6 +69,8 @@ class ArpLayer:
     @staticmethod
     def send(dev: Device, to: bytes, message: Arp) -> Drop | None:
         """Transmit a message to the MAC address ``to``."""
+        if message.sender_ip == message.target_ip:
+            dev.address_added(message.sender_ip)
         return dev.transmit(Skb(to, dev.mac, ETHERTYPE_ARP, message.emit()))
 
     # -- output ----------------------------------------------------------------------------------
