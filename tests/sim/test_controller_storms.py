@@ -198,7 +198,7 @@ class Storm:
 
     def addresses(self) -> list[str]:
         """What nodes have assigned to pods."""
-        files = self.root.glob("*/var/lib/cni/networks/*/*.*.*.*")
+        files = self.root.glob("nodes/*/var/lib/cni/networks/*/*.*.*.*")
         return sorted(file.name for file in files)
 
 
