@@ -21,7 +21,6 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.tls.webhooks import trusting, why_not_trusted
 from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import HTTPS_PORT
 from podwire.emulator.kube.apimachinery.status import StatusError
-from podwire.emulator.net.aio.relay import join
 from podwire.emulator.net.aio.stack_http import StackConnector
 from podwire.emulator.net.aio.taken_over import taken_over
 
@@ -149,6 +148,8 @@ class Extensions:
                 # What comes next on this connection would have no user: so it is not shared.
                 text = await reader.read(MAX_HEAD_BYTES)
                 return web.Response(status=status, body=text)
+            from podwire.emulator.net.aio.relay import join  # imports the TCP stack
+
             async with taken_over(request, head) as client:
                 await join(client, (reader, writer))
         finally:

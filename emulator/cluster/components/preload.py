@@ -65,6 +65,7 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Ro
         # In a test's small cluster, saving memory would cost a tenth of the start.
         _share_beginning(plan.spec.network)
         return configure(plan)
+    file = profile_file or ProfileFile(plan.spec.network.name)
     credentials = Credentials.read(plan.pki)
     client = _share_contexts(plan, credentials)
     if client is not None:
@@ -75,10 +76,14 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Ro
         with contextlib.suppress(ImportError, OSError):
             import podwire.emulator.userland.dns.asking
             import podwire.emulator.userland.images.coredns  # noqa: F401
-    share_code(plan.spec.network)
+    # A profile can record only the code that is loaded before the fork.
+    if len(plan.nodes) > FEW_NODES or (is_enabled() and not file.profile.is_current):
+        share_code(plan.spec.network)
+    else:
+        _share_beginning(plan.spec.network)
     roles = roles_of(plan, credentials)
     if is_enabled():
-        _optimize_memory(plan, roles, profile_file or ProfileFile(plan.spec.network.name))
+        _optimize_memory(plan, roles, file)
     return roles
 
 

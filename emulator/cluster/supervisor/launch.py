@@ -26,7 +26,6 @@ from podwire.emulator.cluster.state.stored import (
     save_to_disk,
     write_record,
 )
-from podwire.emulator.cluster.supervisor.daemon import Supervisor
 from podwire.emulator.cluster.supervisor.helper import Helper
 from podwire.emulator.cluster.supervisor.process import set_up_log
 from podwire.emulator.cluster.supervisor.zygote import start_zygote
@@ -255,6 +254,9 @@ async def _supervise(
     on_end: Callable[[End, bool], None],
     listener: socket.socket | None,
 ) -> str | None:
+    # After the fork, so that the zygote already imports on another CPU.
+    from podwire.emulator.cluster.supervisor.daemon import Supervisor
+
     log = set_up_log("supervisor", plan.log("supervisor"))
     supervisor = Supervisor(
         plan,

@@ -48,6 +48,7 @@ MODULES: Final = (
     "podwire.emulator.cluster.state.authority",
     "podwire.emulator.cluster.components.etcd_role",
     "podwire.emulator.cluster.state.kubeconfig",
+    "podwire.emulator.cluster.supervisor.daemon",
     "podwire.emulator.cluster.supervisor.launch",
     "yaml",
     # Cluster DNS, which every cluster has, and what signs tokens.
