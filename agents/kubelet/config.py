@@ -68,6 +68,10 @@ class KubeletConfig:
 
     # Gets the ports of the node, as ("tcp" or "udp", port), that running pods have.
     on_host_ports: Callable[[Iterable[tuple[str, int]]], None] = lambda ports: None
+    # Called when a pod has changed or lost its sandbox.
+    on_pods_changed: Callable[[], None] = lambda: None
+    # Awaited when a pod has a new sandbox, before its containers start.
+    before_containers: Callable[[], Awaitable[None]] | None = None
     # The API server judges what pods ask by their service accounts.
     has_rbac: bool = False
     # The store of real images, None if pods may not run them, and the node's real networks.

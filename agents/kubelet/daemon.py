@@ -224,6 +224,7 @@ class Kubelet:
                 continue
             if worker is not None:
                 worker.update(pod)
+                self.config.on_pods_changed()
                 continue
             record = recover_record(pod, self._role.clock.time())
             self._reject_taken_ports(pod, record)
@@ -279,6 +280,7 @@ class Kubelet:
             self._recorder.event(pod.obj, PODS, "Warning", reason, message)
 
     def _sandbox_changed(self, pod: PodSpec) -> None:
+        self.config.on_pods_changed()
         if host_ports(pod.obj["spec"]):
             running = (each for each in self.workers.values() if each.sandbox is not None)
             self.config.on_host_ports(

@@ -214,6 +214,8 @@ class PodWorker:
             self._event("Warning", "DNSConfigForming", text)
         pause = Program("/pause", self._now(), lambda _: self.renew_sandbox(sandbox_id))
         self.sandbox.pid = node.processes.add_program(pause)
+        if node.config.before_containers is not None:
+            await node.config.before_containers()
         self.record.sandbox_id = sandbox_id
         self.record.ips = self.sandbox.ips
         node.on_sandbox(pod)

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.node.core.published import PublishedPort
+    from podwire.agents.node.fault_store import FaultStore
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Network
     from podwire.emulator.base.eras import Era
@@ -84,8 +85,8 @@ class NodeConfig:
     proxy_mode: Mode = "iptables"
     # Names outside the cluster are resolved by the host, or by a server that the host can reach.
     external_dns: bool | tuple[str, int] = False
-    # Where ``podwire cut`` writes which links are cut.
-    cuts_file: Path | None = None
+    # Without one, the node gets faults only through its control socket.
+    fault_store: FaultStore | None = None
     # The others of ``nodes`` and ``machines`` are forks of the same process, so of one version.
     has_local_peers: bool = True
     # It starts when others run, and not all of them are in the cluster file.

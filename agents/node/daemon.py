@@ -52,12 +52,14 @@ class Node:
         """Start everything, and run until cancelled; see ``run_node``."""
         config, uplink = self.config, self.uplink
         try:
-            uplink.links.read()
+            self.services.faults.load()
             await uplink.start()
             prepare_disk(config)
             config.control_socket.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             await self._control.listen(str(config.control_socket), self.platform.control)
-            uplink.links.read()  # changes could not be reported to this node until now
+            await (
+                self.services.faults.join()
+            )  # changes could not be reported to this node until now
             await self._ssh.start(uplink.network)
             await self.services.run()
         finally:

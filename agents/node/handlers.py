@@ -62,7 +62,8 @@ class Handlers:
             {
                 NodeMethod.STATUS: self._status,
                 NodeMethod.EXEC: commands.exec,
-                NodeMethod.READ_CUTS: self._read_cuts,
+                NodeMethod.SET_FAULTS: self._services.faults.set_faults,
+                NodeMethod.READ_CUTS: self._services.faults.read_cuts,
                 NodeMethod.CRASH: self._crash,
                 NodeMethod.RESET_CONNECTIONS: self._reset_connections,
                 NodeMethod.GIVE_BACK: self._give_back,
@@ -128,16 +129,13 @@ class Handlers:
 
     # -- faults ------------------------------------------------------------------------------------
 
-    async def _read_cuts(self, call: Call) -> None:
-        self._uplink.links.read()
-
     async def _crash(self, call: Call) -> None:
         self._crash_node()
 
     async def _reset_connections(self, call: Call) -> None:
         """Reset the TCP connections with the node ``ip``, whose kernel died with its programs."""
         ip, died_at = call.param("ip", int), call.param("died_at", float)
-        if self._uplink.links.incoming(ip) is None:
+        if not self._uplink.links.is_deaf_to(ip):
             for name in self._kernel.netns_names():
                 self._kernel.netns(name).sockets.forget_host(ip, died_at)
 

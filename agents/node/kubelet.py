@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.faults import NodeFaults
     from podwire.agents.node.links import Links
     from podwire.agents.node.route_notices import RouteNotices
     from podwire.agents.pod_network import NodeNetwork
@@ -35,6 +36,7 @@ def kubelet_config(
     annotations: Callable[[], Mapping[str, str]],
     on_host_ports: Callable[[Iterable[tuple[str, int]]], None],
     twins: Callable[[], Twins],
+    faults: NodeFaults,
 ) -> KubeletConfig:
     """Derive the kubelet's settings from the node's; ``KubeletConfig`` describes the functions."""
     return KubeletConfig(
@@ -61,6 +63,8 @@ def kubelet_config(
         until_reachable=until_reachable,
         annotations=annotations,
         on_host_ports=on_host_ports,
+        on_pods_changed=faults.pods_changed,
+        before_containers=faults.until_announced,
         has_rbac=config.has_rbac,
         image_store=config.image_store,
         twins=twins,

@@ -1,31 +1,24 @@
-"""Applies ``podwire cut`` to the wire of one node.
-
-The cuts are in a file of the cluster's directory, so that they hold from a node's first packet,
-also after a restart.
-"""
+"""The links between one node and the other machines, and their impairments."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.core.cuts import ELSEWHERE, Cut, impairment_between, parse_cuts, pod_faults
-from podwire.agents.node.program_faults import ProgramFaults
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.aio.stack_servers import Server, ServerNetwork
+from podwire.emulator.net.faults import impairments, machine
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
-from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.gateway.stack import GatewayStack
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack import StackNetwork
-    from podwire.emulator.net.faults import Impairment
+    from podwire.emulator.net.faults import Impairment, LinkFault
     from podwire.emulator.net.stack.devices.underlay import Underlay
 
 
@@ -39,39 +32,58 @@ class Links:
         self._own_ip = config.ip
         # The API server and etcd have no names in DNS: a pod must not take them for its Services.
         self._servers = {relay.name for relay in config.relays}
-        self._file = config.cuts_file
         self._env = env
         self._eth0 = eth0
         self._outside = outside
         self._machines = {relay.ip: relay.name for relay in config.relays}
         machines = (*config.nodes, *config.machines)
         self._machines |= {node.ip_number: node.name for node in machines}
-        # Between machines, and between pods.
-        self._cuts: tuple[Cut, ...] = ()
-        self._pod_cuts: tuple[Cut, ...] = ()
-        self.programs = ProgramFaults(config.name)
-        # Called when links were cut or healed.
+        self._faults: tuple[LinkFault, ...] = ()
+        # Configured in the topology; they add to the faults.
+        self._properties: tuple[LinkFault, ...] = ()
+        # By the names of source and destination; "" is everything outside the cluster.
+        self._impairments: dict[tuple[str, str], tuple[Impairment, ...]] = {}
+        # Called when the impairments have changed.
         self.on_change: list[Callable[[], None]] = []
 
-    def incoming(self, ip: int) -> Impairment | None:
-        """The loss of packets that come from a machine."""
-        return impairment_between(self._cuts, self._machines.get(ip, ELSEWHERE), self._own)
+    def _between(self, source: str, destination: str) -> tuple[Impairment, ...]:
+        found = self._impairments.get((source, destination))
+        if found is None:
+            links = () if source == destination else (*self._faults, *self._properties)
+            found = impairments(links, machine(source), machine(destination))
+            self._impairments[source, destination] = found
+        return found
 
-    def outgoing(self, ip: int) -> Impairment | None:
-        """The loss of packets to a machine."""
-        return impairment_between(self._cuts, self._own, self._machines.get(ip, ELSEWHERE))
+    def incoming(self, ip: int) -> tuple[Impairment, ...]:
+        """Return what packets from a machine suffer."""
+        return self._between(self._machines.get(ip, ""), self._own)
 
-    def are_broken(self, ip: int) -> bool:
-        """True if packets to or from a machine get lost."""
-        return bool(self._cuts) and (self.incoming(ip) or self.outgoing(ip)) is not None
+    def outgoing(self, ip: int) -> tuple[Impairment, ...]:
+        """Return what packets to a machine suffer."""
+        return self._between(self._own, self._machines.get(ip, ""))
+
+    def are_impaired(self, ip: int) -> bool:
+        """Return whether packets to or from a machine suffer anything."""
+        return bool((self._faults or self._properties) and (self.incoming(ip) or self.outgoing(ip)))
+
+    def is_deaf_to(self, ip: int) -> bool:
+        """Return whether all packets from a machine are lost."""
+        return bool(self._faults) and any(each.loss == 100 for each in self.incoming(ip))
 
     def faults(self) -> dict[str, Impairment]:
-        """The worse of both directions of each link that is not whole, by the machine's address."""
-        found = {}
-        for ip in self._machines if self._cuts else ():
-            suffered = [each for each in (self.incoming(ip), self.outgoing(ip)) if each is not None]
-            if suffered:
-                found[format_ip(ip)] = max(suffered, key=lambda each: each.loss)
+        """Return the highest loss and all reasons of each faulty link, by the peer's address."""
+        found, own = {}, machine(self._own)
+        for ip, name in self._machines.items() if self._faults else ():
+            if name != self._own:
+                peer = machine(name)
+                both = (
+                    *impairments(self._faults, peer, own),
+                    *impairments(self._faults, own, peer),
+                )
+                if both:
+                    reason = "; ".join(dict.fromkeys(each.reason for each in both))
+                    worst = max(both, key=lambda each: each.loss)
+                    found[format_ip(ip)] = worst._replace(reason=reason)
         return found
 
     def address_of(self, name: str) -> str:
@@ -84,10 +96,10 @@ class Links:
             return format_ip(self._own_ip)
         return "" if name in self._servers else self.address_of(name)
 
-    async def until_whole(self, ip: int) -> None:
-        """Wait while no packet passes between this node and a machine, in one of the directions."""
-        while self._cuts and any(
-            loss is not None and loss.loss == 100 for loss in (self.incoming(ip), self.outgoing(ip))
+    async def until_up(self, ip: int) -> None:
+        """Wait while the link to a machine is cut in either direction."""
+        while self._faults and any(
+            each.loss == 100 for each in (*self.incoming(ip), *self.outgoing(ip))
         ):
             changed = asyncio.Event()
             self.on_change.append(changed.set)
@@ -97,76 +109,42 @@ class Links:
                 self.on_change.remove(changed.set)
 
     def lose_next(self, ip: int) -> bool:
-        """True if a packet that is sent now to a machine gets lost."""
-        loss = self.outgoing(ip) if self._cuts else None
-        return loss is not None and self._env.rng.random() * 100 < loss.loss
+        """Draw whether a packet that is sent to a machine now is lost."""
+        found = self.outgoing(ip) if self._faults else ()
+        return any(self._env.rng.random() * 100 < each.loss for each in found)
 
-    def read(self) -> None:
-        """Read the file again and apply it."""
-        cuts: tuple[Cut, ...] = ()
-        if self._file is not None:
-            try:
-                cuts = parse_cuts(self._file.read_text())
-            except FileNotFoundError:
-                pass
-            except (OSError, UsageError) as error:
-                self._env.log.error("%s: %s; no link is cut", self._file, error)
-        self._read_pod_cuts(tuple(cut for cut in cuts if cut.pods))
-        self.programs.apply(cuts)
-        cuts = tuple(cut for cut in cuts if not (cut.pods or cut.program))
-        for cut in (*cuts, *self._cuts):
-            if (cut in cuts) != (cut in self._cuts) and any(
-                cut.affects(*link) for link in self._all_links()
+    def apply(self, faults: tuple[LinkFault, ...], properties: tuple[LinkFault, ...]) -> None:
+        """Replace the faults between machines, and the configured properties of links."""
+        if (faults, properties) == (self._faults, self._properties):
+            return
+        own = machine(self._own)
+        peers = [machine(name) for name in (*self._machines.values(), "") if name != self._own]
+        for fault in (*faults, *self._faults):
+            if (fault in faults) != (fault in self._faults) and any(
+                fault.affects(own, peer) or fault.affects(peer, own) for peer in peers
             ):
-                fault = "link cut" if cut.loss == 100 else "link impaired"
-                self._env.log_event(fault if cut in cuts else "link healed", cut.link)
-        if cuts != self._cuts:
-            self._cuts = cuts
-            self._changed()
-
-    def _read_pod_cuts(self, cuts: tuple[Cut, ...]) -> None:
-        if cuts != self._pod_cuts:
-            self._pod_cuts = cuts
-            kernel = self._eth0.ns.kernel
-            kernel.pod_impairments = PodImpairments(kernel, pod_faults(cuts)) if cuts else None
-            kernel.invalidate_flows()
+                event = "link cut" if fault.impairment.loss == 100 else "link impaired"
+                self._env.log_event(event if fault in faults else "link healed", fault.link)
+        self._faults, self._properties = faults, properties
+        self._impairments.clear()
+        sent = received = None
+        if faults or properties:
+            rng, gateway = self._env.rng, self._outside.own_addresses
+            sent = LinkImpairments(self.outgoing, rng, gateway=gateway, answers=self.incoming)
+            # Other nodes impair what they send; machines without a kernel cannot.
+            received = LinkImpairments(self.incoming, rng, incoming=True)
+        self._eth0.impairments, self._outside.device.impairments = sent, received
+        self._changed()
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
         """Learn the names of nodes, which may not be in the cluster file."""
         new: dict[int, str] = {parse_ip(entry.ip): entry.name for entry in entries}
         if not new.items() <= self._machines.items():
             self._machines |= new
-            if self._cuts:
+            if self._faults or self._properties:
                 self._changed()
 
-    def _all_links(self) -> Iterator[tuple[str, str]]:
-        """From and to this node, by the names of both ends."""
-        for name in (*self._machines.values(), ELSEWHERE):
-            if name != self._own:
-                yield from ((self._own, name), (name, self._own))
-
-    def _apply(self) -> None:
-        cuts, own, machines = self._cuts, self._own, self._machines
-        if not cuts:
-            self._eth0.impairments = self._outside.device.impairments = None
-            return
-        self._eth0.impairments = LinkImpairments(
-            {ip: impairment_between(cuts, own, name) for ip, name in machines.items()},
-            impairment_between(cuts, own, ELSEWHERE),
-            self._env.rng,
-            gateway=self._outside.own_addresses,
-            answers={ip: impairment_between(cuts, name, own) for ip, name in machines.items()},
-        )
-        # Packets of other nodes get lost there; here, those of machines without a kernel.
-        self._outside.device.impairments = LinkImpairments(
-            {ip: impairment_between(cuts, name, own) for ip, name in machines.items()},
-            impairment_between(cuts, ELSEWHERE, own),
-            self._env.rng,
-            incoming=True,
-        )
-
     def _changed(self) -> None:
-        self._apply()
         for call in list(self.on_change):
             call()
 
@@ -180,5 +158,5 @@ def server_network(config: NodeConfig, network: StackNetwork, links: Links) -> S
     return ServerNetwork(
         network,
         servers,
-        lambda ip: config.emulates_control or links.are_broken(parse_ip(ip)),
+        lambda ip: config.emulates_control or links.are_impaired(parse_ip(ip)),
     )

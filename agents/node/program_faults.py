@@ -1,4 +1,4 @@
-"""Lets single programs of a node fail until they are healed."""
+"""Stops or slows individual programs of a node until they are healed."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from podwire.emulator.net.faults import ProcessFault
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
 
-    from podwire.agents.node.core.cuts import Cut
+    from podwire.emulator.net.faults import Fault
 
     # Its argument is to be called when the program has done what it does first.
     Program = Callable[[Callable[[str], None]], Coroutine[Any, Any, None]]
@@ -20,12 +22,16 @@ class ProgramFaults:
 
     def __init__(self, node: str) -> None:
         self._node = node
-        self._faults: dict[str, Cut] = {}
+        self._faults: dict[str, ProcessFault] = {}
         self._changed = asyncio.Event()
 
-    def apply(self, cuts: Iterable[Cut]) -> None:
-        """Learn what fails now."""
-        faults = {cut.program: cut for cut in cuts if cut.program and self._node in cut.machines}
+    def apply(self, active: Iterable[Fault]) -> None:
+        """Replace the cluster's faults."""
+        faults = {
+            fault.program: fault
+            for fault in active
+            if isinstance(fault, ProcessFault) and fault.machine == self._node
+        }
         if faults != self._faults:
             self._faults = faults
             self._changed.set()
@@ -34,14 +40,14 @@ class ProgramFaults:
     async def run(self, name: str, program: Program, on_ready: Callable[[str], None]) -> None:
         """Run a program whenever it is not down, until cancelled.
 
-        A slow one only runs now and then, until it is ready.
+        A slow program runs periodically, each time until it is ready.
         """
         while True:
             changed, fault = self._changed, self._faults.get(name)
             if fault is None:
                 await _run_until(program(on_ready), changed)
                 continue
-            on_ready(str(fault))  # who waits for it would wait for its end
+            on_ready(str(fault))  # the node must not wait for it
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(fault.delay_s or None):
                     await changed.wait()

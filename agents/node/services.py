@@ -11,7 +11,7 @@ from podwire.agents.cni.portmap import WithHostPorts
 from podwire.agents.kubelet.daemon import run_kubelet
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
 from podwire.agents.kubeproxy.daemon import KubeProxyConfig, run_kubeproxy
-from podwire.agents.node.core.cuts import KUBE_PROXY
+from podwire.agents.node.faults import NodeFaults
 from podwire.agents.node.joining import until_others_are_used
 from podwire.agents.node.kubelet import kubelet_config, node_annotations
 from podwire.agents.node.progress import Applied
@@ -19,6 +19,7 @@ from podwire.agents.node.route_notices import RouteNotices
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import KUBE_PROXY
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
@@ -60,6 +61,7 @@ class Services:
         # Set when kube-proxy has programmed the existing Services.
         self._has_rules = asyncio.Event()
         self._twins: Twins | None = None
+        self.faults = NodeFaults(config, env, kernel, uplink.links)
         uplink.links.on_change.append(self._report_faults)
 
     async def run(self) -> None:
@@ -114,6 +116,7 @@ class Services:
     def _daemon_env(self, name: str) -> RoleEnv:
         def ready(info: str) -> None:
             self.waiting_for.discard(name)
+            self.faults.pods_changed()  # the daemon may have added an address
             if name == "kube-proxy":
                 self._has_rules.set()
             # Restarts of daemons are not reported again.
@@ -166,7 +169,7 @@ class Services:
         async def run(on_ready: Callable[[str], None]) -> None:
             await run_kubeproxy(proxy, dataclasses.replace(env, on_ready=on_ready), self._kernel)
 
-        await uplink.links.programs.run(KUBE_PROXY, run, env.on_ready)
+        await self.faults.programs.run(KUBE_PROXY, run, env.on_ready)
 
     async def _run_kubelet(self, pods: NodeNetwork) -> None:
         config, uplink = self._config, self._uplink
@@ -177,6 +180,7 @@ class Services:
             lambda: node_annotations(pods, uplink.links, self._routes),
             uplink.host_ports.set_pod_ports,
             self.host_namespaces,
+            self.faults,
         )
         await run_kubelet(
             kubelet,
@@ -191,6 +195,7 @@ class Services:
 
     def _set_kubelet(self, kubelet: Kubelet) -> None:
         self.kubelet = kubelet
+        self.faults.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
 
     def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:
@@ -206,7 +211,7 @@ class Services:
         """Return when packets pass between this node and the API server."""
         for relay in self._config.relays:
             if relay.name == "controlplane":
-                await self._uplink.links.until_whole(relay.ip)
+                await self._uplink.links.until_up(relay.ip)
 
     def host_namespaces(self) -> Twins:
         """Return the host network namespaces of real programs, which few nodes have."""
@@ -218,5 +223,6 @@ class Services:
 
     def close(self) -> None:
         """Release the host network namespaces."""
+        self.faults.close()
         if self._twins is not None:
             self._twins.close()

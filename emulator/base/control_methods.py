@@ -28,6 +28,7 @@ class NodeMethod(StrEnum):
     KNOW_NODES = auto()
     FORGET_NODE = auto()
     GIVE_BACK = auto()
+    SET_FAULTS = auto()
     READ_CUTS = auto()
     CRASH = auto()
     RESET_CONNECTIONS = auto()
@@ -53,6 +54,7 @@ class SupervisorMethod(StrEnum):
     TOPOLOGY_EVENTS = auto()
     FAIL = auto()
     HEAL = auto()
+    SET_FAULTS = auto()
 
 
 class ServerMethod(StrEnum):

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.output_file import write_output_file
-from podwire.emulator.cluster.client.links import change_cuts
 
 if TYPE_CHECKING:
     import argparse
@@ -149,7 +148,7 @@ def _play(jobs: list[Job]) -> tuple[list[Run], list[Failure]]:
 
     began = time.monotonic()
     results = {}
-    for job, result in run_all(jobs, change_cuts):
+    for job, result in run_all(jobs):
         results[job] = result
         failed = " failed" if isinstance(result, Failure) else ""
         progress = f"{len(results)}/{len(jobs)}  {time.monotonic() - began:.0f} s"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from podwire.emulator.net.faults import Impairment, LinkFault, machines
+
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
@@ -74,3 +76,9 @@ class Cluster(Protocol):
 
         Only those count that are up while nothing has failed.
         """
+
+
+def loss_everywhere(nodes: Sequence[str], percent: float) -> tuple[LinkFault, ...]:
+    """Return the faults that drop this share of the packets on each link of these nodes."""
+    group, loss = machines(*nodes), Impairment(percent)
+    return LinkFault(group, group, loss), LinkFault(group, (), loss)

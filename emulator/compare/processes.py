@@ -13,12 +13,12 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.agents.node.core.cuts import Cut
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.compare import counters
-from podwire.emulator.compare.cluster import Pod
+from podwire.emulator.compare.cluster import Pod, loss_everywhere
 from podwire.emulator.compare.story import PAUSE_S, play
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
@@ -26,18 +26,20 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.faults import (
+    CRASH,
+    POWEROFF,
+    LinkFault,
+    ProcessFault,
+    machines,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from collections.abc import AsyncIterator, Callable, Sequence
 
     from podwire.emulator.compare.cluster import Traffic
     from podwire.emulator.compare.contestants import Contestant
     from podwire.emulator.compare.story import Pace, Values
-
-    # Replaces the cut links of the cluster with this status.
-    ChangeCuts = Callable[
-        [dict[str, Any], Callable[[tuple[Cut, ...]], tuple[Cut, ...]]], Awaitable[None]
-    ]
 
 UP_TIMEOUT_S: Final = 120.0
 POD_TIMEOUT_S: Final = 30.0
@@ -58,14 +60,13 @@ def play_with_processes(
     loss_percent: int,
     seed: int,
     tell: Callable[[str], None],
-    change_cuts: ChangeCuts,
 ) -> Values:
     """Play the story on a cluster of its own, which is gone afterwards."""
 
     async def story() -> Values:
         tell("starting nodes")
         async with _running(contestant, nodes) as status:
-            cluster = _ProcessCluster(status, contestant, change_cuts)
+            cluster = _ProcessCluster(status, contestant)
             async with cluster:
                 await cluster.prepare(loss_percent, random.Random(seed))
                 found = await play(cluster, pace, tell)
@@ -119,18 +120,16 @@ async def _podwire(*words: str, text: str = "") -> None:
 class _ProcessCluster:
     """See ``Cluster``."""
 
-    def __init__(
-        self, status: dict[str, Any], contestant: Contestant, change_cuts: ChangeCuts
-    ) -> None:
+    def __init__(self, status: dict[str, Any], contestant: Contestant) -> None:
         self.nodes: Sequence[str] = [node["name"] for node in status["nodes"]]
         self._status = status
         self._contestant = contestant
-        self._change_cuts = change_cuts
+        self._injector = injector_of(status)
         self._by_name = {node["name"]: node for node in status["nodes"]}
         self._clients: dict[str, NodeClient] = {}
         self._stack = contextlib.AsyncExitStack()
         self._requests = asyncio.Semaphore(MAX_REQUESTS)
-        self._loss: tuple[Cut, ...] = ()
+        self._partitions: list[LinkFault] = []
         # The names of pods by their addresses.
         self._pods: dict[str, str] = {}
         self._numbers = itertools.count(1)
@@ -164,8 +163,7 @@ class _ProcessCluster:
         for node in self.nodes[:-1]:
             await self._count(node)
         if loss_percent:
-            self._loss = tuple(Cut((node,), loss=loss_percent) for node in self.nodes)
-            await self.heal()
+            await self._injector.add(loss_everywhere(self.nodes, loss_percent))
 
     async def _count(self, node: str) -> None:
         """Begin to count what a node sends."""
@@ -193,22 +191,23 @@ class _ProcessCluster:
         await asyncio.sleep(seconds)
 
     async def start(self, node: str) -> None:
-        await self._supervisor.heal(node)
+        await self._injector.heal([ProcessFault(CRASH, node)])
         await self._connect(node)
         await self._count(node)
 
     async def crash(self, node: str) -> None:
-        await self._supervisor.fail(node, "crash")
+        await self._injector.add([ProcessFault(CRASH, node)])
 
     async def power_off(self, node: str) -> None:
-        await self._supervisor.fail(node, "poweroff")
+        await self._injector.add([ProcessFault(POWEROFF, node)])
 
     async def cut(self, one: str, other: str) -> None:
-        broken = Cut((one,), (other,))
-        await self._change_cuts(self._status, lambda _: (*self._loss, broken))
+        self._partitions.append(LinkFault(machines(one), machines(other)))
+        await self._injector.add(self._partitions[-1:])
 
     async def heal(self) -> None:
-        await self._change_cuts(self._status, lambda _: self._loss)
+        await self._injector.heal(self._partitions)
+        self._partitions.clear()
 
     async def add_pod(self, node: str) -> Pod:
         name = f"pod-{next(self._numbers)}"

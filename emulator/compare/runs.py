@@ -22,7 +22,6 @@ from podwire.emulator.compare.virtual import play_in_virtual_time
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from podwire.emulator.compare.processes import ChangeCuts
     from podwire.emulator.compare.story import Values
 
     Play = Callable[["Job", Pace, Callable[[str], None]], Values]
@@ -79,7 +78,7 @@ def pace_of(nodes: int, repeats_s: float) -> Pace:
     )
 
 
-def run_all(jobs: Sequence[Job], change_cuts: ChangeCuts) -> Iterator[tuple[Job, Run | Failure]]:
+def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
     """Play all jobs, and return each with its result as it comes.
 
     Those with processes come last, one after the other, as they share the processors.
@@ -95,7 +94,7 @@ def run_all(jobs: Sequence[Job], change_cuts: ChangeCuts) -> Iterator[tuple[Job,
             yield from pool.imap_unordered(_run_virtual, virtual, chunksize=1)
     for job in jobs:
         if job.setting.clock == PROCESSES:
-            yield job, _run(job, PROCESSES_PACE, _with_processes(change_cuts))
+            yield job, _run(job, PROCESSES_PACE, _with_processes)
 
 
 def _prepare(folder: str) -> None:
@@ -127,19 +126,15 @@ def _run_virtual(job: Job) -> tuple[Job, Run | Failure]:
     return job, _run(job, pace, play)
 
 
-def _with_processes(change_cuts: ChangeCuts) -> Play:
-    def play(job: Job, pace: Pace, tell: Callable[[str], None]) -> Values:
-        return play_with_processes(
-            find(job.network),
-            pace,
-            nodes=job.setting.nodes,
-            loss_percent=job.setting.loss_percent,
-            seed=job.seed,
-            tell=tell,
-            change_cuts=change_cuts,
-        )
-
-    return play
+def _with_processes(job: Job, pace: Pace, tell: Callable[[str], None]) -> Values:
+    return play_with_processes(
+        find(job.network),
+        pace,
+        nodes=job.setting.nodes,
+        loss_percent=job.setting.loss_percent,
+        seed=job.seed,
+        tell=tell,
+    )
 
 
 def _run(job: Job, pace: Pace, play: Play) -> Run | Failure:

@@ -7,15 +7,15 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.node.fault_store import distribute
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import API_PORT, ETCD_PORT
 from podwire.emulator.cluster.virtual.plan import ETCD_HOST
 from podwire.emulator.cluster.virtual.simulated import start_nodes
 from podwire.emulator.compare import counters
-from podwire.emulator.compare.cluster import Pod, Traffic
+from podwire.emulator.compare.cluster import Pod, Traffic, loss_everywhere
 from podwire.emulator.compare.story import play
 from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.sim.fabric import LinkQuality
 from podwire.emulator.net.sim.world import simulate
 from podwire.emulator.net.stack.ip.fib import RouteType
 
@@ -75,7 +75,10 @@ def play_in_virtual_time(
             cluster = _VirtualCluster(world, started, contestant)
             for node in cluster.nodes[:-1]:
                 await cluster.count(node)
-            world.fabric.default = LinkQuality(loss=loss)
+            if loss:
+                store = started[0].fault_store
+                store.change(lambda _: loss_everywhere(cluster.nodes, loss * 100))
+                await distribute(store)
             return await play(cluster, pace, tell)
 
     return simulate(story, seed=seed)

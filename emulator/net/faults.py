@@ -96,6 +96,11 @@ def machines(*names: str) -> tuple[Target, ...]:
     return tuple(Target(MACHINE, name) for name in names)
 
 
+def machine(name: str) -> frozenset[Target]:
+    """Return a machine as an endpoint for ``impairments``."""
+    return frozenset(machines(name))
+
+
 DNS_PODS: Final = Target(SELECTOR, "k8s-app=kube-dns", "kube-system", DNS)
 
 
@@ -111,6 +116,11 @@ class LinkFault:
     far: tuple[Target, ...] = ()
     impairment: Impairment = Impairment(loss=100)  # noqa: RUF009 - it is immutable
     one_way: bool = False
+    # The sides as sets: one can have a thousand machines.
+    _sides: tuple[frozenset[Target], ...] = field(init=False, compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "_sides", (frozenset(self.near), frozenset(self.far)))
 
     @property
     def targets(self) -> tuple[Target, ...]:
@@ -129,11 +139,10 @@ class LinkFault:
         )
 
     def _leads(self, source: Set[Target], destination: Set[Target]) -> bool:
-        if source.isdisjoint(self.near):
+        near, far = self._sides
+        if near.isdisjoint(source):
             return False
-        if self.far:
-            return not destination.isdisjoint(self.far)
-        return destination.isdisjoint(self.near)
+        return not far.isdisjoint(destination) if far else near.isdisjoint(destination)
 
     @property
     def link(self) -> str:
@@ -202,15 +211,28 @@ def _ms(seconds: float) -> str:
 def impairments(
     faults: Iterable[LinkFault], source: Set[Target], destination: Set[Target]
 ) -> tuple[Impairment, ...]:
-    """Return everything that a packet from ``source`` to ``destination`` suffers, in order.
+    """Return everything that a packet from ``source`` to ``destination`` suffers.
 
-    Each endpoint is given as the targets that it matches; an unknown one matches none.
+    Each endpoint is given as the targets that it matches; an unknown one matches none.  The
+    highest loss comes first.
     """
-    return tuple(
+    found = (
         fault.impairment._replace(reason=fault.impairment.reason or f"{fault} (podwire heal)")
         for fault in faults
         if fault.affects(source, destination)
     )
+    return tuple(sorted(found, key=lambda each: -each.loss))
+
+
+def machine_links(faults: Iterable[Fault]) -> tuple[LinkFault, ...]:
+    """Return the faults that apply at the interfaces of machines."""
+    return tuple(each for each in faults if isinstance(each, LinkFault) and not each.involves_pods)
+
+
+def pod_links(faults: Iterable[Fault]) -> tuple[LinkFault, ...]:
+    """Return the faults that apply at the interfaces of pods, including those of cluster DNS."""
+    links = (each if isinstance(each, LinkFault) else each.as_link_fault() for each in faults)
+    return tuple(link for link in links if link.involves_pods)
 
 
 def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any]:
@@ -248,6 +270,15 @@ def from_json(values: Any) -> tuple[Fault, ...]:
         return tuple(map(_parse, values))
     except (ValueError, TypeError, LookupError, AttributeError) as error:
         raise UsageError(f"invalid list of link faults: {error}") from None
+
+
+def machine_faults(entries: Iterable[Mapping[str, Any]]) -> list[ProcessFault]:
+    """Return the faults of whole machines, from their entries in the status document."""
+    return [
+        ProcessFault(each.get("fault") or SLOW, each["name"], delay_s=each.get("pause_s") or 0)
+        for each in entries
+        if each.get("fault") or each.get("pause_s")
+    ]
 
 
 def _parse(value: Mapping[str, Any]) -> Fault:

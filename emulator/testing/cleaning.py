@@ -10,8 +10,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.links import change_cuts, read_cuts, start_again
-from podwire.emulator.cluster.client.status import fetch_status, machines_of
+from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
 from podwire.emulator.kube.apimachinery.objects import parse_json
 from podwire.emulator.kube.client.config import KubeConfig
@@ -72,11 +72,8 @@ class Snapshot(NamedTuple):
         Raises PodwireError if something does not go.
         """
         status = await fetch_status(cluster)
-        if read_cuts(status["directory"]):
-            await change_cuts(status, lambda cuts: ())
-        roles = (status["etcd"], status["controlplane"], *machines_of(status))
-        if failed := [role["name"] for role in roles if role.get("fault") or role.get("pause_s")]:
-            await start_again(status, failed)
+        injector = injector_of(status)
+        await injector.heal(injector.faults())
         async with EtcdClient(tuple(status["etcd"]["endpoints"])) as etcd:
             added, nodes = await asyncio.gather(self._added(etcd), self._changed_nodes(etcd))
             # To connect to the API server takes longer than all the rest.

@@ -6,16 +6,19 @@ import contextlib
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.links import check_impairment
+from podwire.emulator.cluster.faults.injector import check_impairment
+from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import block, fault
 from podwire.emulator.testing.cluster_objects import ClusterObjects
 from podwire.emulator.testing.observed import Trace
 from podwire.emulator.testing.schedule import keep_schedule, read_timetable
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Sequence
     from contextlib import AbstractAsyncContextManager
 
+    from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.net.faults import Fault
     from podwire.emulator.testing.observed import CapturedPacket
     from podwire.emulator.testing.schedule import Timetable
 
@@ -53,18 +56,25 @@ class ClusterFaults(ClusterObjects):
 
     @fault
     def cut(
-        self, near: str, far: str | None = None, *, one_way: bool = False
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        one_way: bool = False,
+        namespace: str = "default",
     ) -> AbstractAsyncContextManager[None]:
-        """Partition two nodes or pods during an ``async with`` block, like ``podwire cut``.
+        """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
 
         ``near`` and ``far`` are the two sides of the link.  Each is a comma-separated list of
-        nodes, ``controlplane`` and ``etcd``, or of pods (``name`` or ``namespace/name``).  Without
-        ``far``, ``near`` is isolated from everything.  With ``one_way=True``, only packets from
-        ``near`` to ``far`` are dropped.
+        machines (nodes, ``controlplane``, ``etcd``) or of pods: a pod's name, a workload such as
+        ``deployment/web``, ``service/web``, or a label selector such as ``app=web``.  These are
+        looked up in ``namespace`` unless they start with ``NAMESPACE/``, and the fault also applies
+        to pods that match later.  Without ``far``, ``near`` is isolated from everything.  With
+        ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
 
-        Raises ``UsageError`` for an unknown name, or if pods are mixed with nodes.
+        Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
         """
-        return self._machines.bad_link(self._api.client, near, far, one_way, loss=100)
+        return self._link_fault(near, far, Impairment(loss=100), one_way, namespace)
 
     @fault
     def impair(
@@ -79,43 +89,54 @@ class ClusterFaults(ClusterObjects):
         duplicate: float = 0,
         reorder: float = 0,
         corrupt: float = 0,
+        mtu: int = 0,
         port: int = 0,
         one_way: bool = False,
+        namespace: str = "default",
     ) -> AbstractAsyncContextManager[None]:
         """Degrade a link during an ``async with`` block, like ``podwire impair``.
 
-        ``near``, ``far`` and ``one_way`` select the link as for ``cut``.  ``loss``, ``duplicate``,
-        ``reorder`` and ``corrupt`` are percentages of the packets; reordered packets skip the
-        delay.  ``delay`` is the added latency and ``jitter`` its random variation, both in seconds.
-        ``rate`` is a bandwidth limit in bits per second.  ``port`` restricts the fault to one TCP
-        or UDP port, and applies only to links between pods.  The value 0 disables each setting.
+        ``near``, ``far``, ``one_way`` and ``namespace`` select the link as for ``cut``.  ``loss``,
+        ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered packets
+        skip the delay.  ``delay`` is the added latency and ``jitter`` its random variation, both in
+        seconds.  ``rate`` is a bandwidth limit in bits per second.  IP packets longer than ``mtu``
+        bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, and needs
+        pods on at least one side.  The value 0 disables each setting.  The effects of nested
+        blocks add up.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
         set.
         """
-        check_impairment(
-            loss=loss,
-            delay_s=delay,
-            jitter_s=jitter,
-            rate=rate,
-            duplicate=duplicate,
-            reorder=reorder,
-            corrupt=corrupt,
+        impairment = Impairment(
+            loss, "", delay, jitter, rate, duplicate, reorder, corrupt, port, mtu
         )
-        return self._machines.bad_link(
-            self._api.client,
-            near,
-            far,
-            one_way,
-            loss=loss,
-            delay_s=delay,
-            jitter_s=jitter,
-            rate=rate,
-            duplicate=duplicate,
-            reorder=reorder,
-            corrupt=corrupt,
-            port=port,
-        )
+        check_impairment(impairment)
+        return self._link_fault(near, far, impairment, one_way, namespace)
+
+    @contextlib.asynccontextmanager
+    async def _link_fault(
+        self, near: str, far: str | None, impairment: Impairment, one_way: bool, namespace: str
+    ) -> AsyncGenerator[None]:
+        injector = await self._machines.injector(self._api.client)
+        link = await injector.plan_link(near, far, impairment, one_way=one_way, namespace=namespace)
+        async with self._during(injector, [link]):
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _process_fault(
+        self, name: str, kind: str, delay_s: float = 0
+    ) -> AsyncGenerator[None]:
+        injector = await self._machines.injector(self._api.client)
+        async with self._during(injector, await injector.plan_process(name, kind, delay_s)):
+            yield
+
+    @contextlib.asynccontextmanager
+    async def _during(self, injector: Injector, faults: Sequence[Fault]) -> AsyncGenerator[None]:
+        await injector.add(faults)
+        try:
+            yield
+        finally:
+            await (await self._machines.injector(self._api.client)).heal(faults)
 
     @fault
     def crash(self, machine: str) -> AbstractAsyncContextManager[None]:
@@ -124,10 +145,10 @@ class ClusterFaults(ClusterObjects):
         Its connections are reset.  ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
         ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
 
-        Raises ``UsageError`` for an unknown name, and for ``controlplane`` and ``etcd`` in virtual
-        time.  Raises ``PodwireError`` if a restarted process is not ready within 60 seconds.
+        Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
+        not ready within 60 seconds.
         """
-        return self._machines.failing(self._api.client, machine, "crash")
+        return self._process_fault(machine, CRASH)
 
     @fault
     def poweroff(self, machine: str) -> AbstractAsyncContextManager[None]:
@@ -139,7 +160,7 @@ class ClusterFaults(ClusterObjects):
         Raises ``UsageError`` for any other name, and ``PodwireError`` if the restarted process is
         not ready within 60 seconds.
         """
-        return self._machines.failing(self._api.client, machine, "poweroff")
+        return self._process_fault(machine, POWEROFF)
 
     @fault
     def hang(self, machine: str) -> AbstractAsyncContextManager[None]:
@@ -149,7 +170,7 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``UsageError`` for an unknown name.
         """
-        return self._machines.failing(self._api.client, machine, "hang")
+        return self._process_fault(machine, HANG)
 
     @fault
     def slow(self, machine: str, *, delay: float = 0.5) -> AbstractAsyncContextManager[None]:
@@ -160,7 +181,7 @@ class ClusterFaults(ClusterObjects):
 
         Raises ``UsageError`` for an unknown name or a delay out of range.
         """
-        return self._machines.failing(self._api.client, machine, "slow", delay)
+        return self._process_fault(machine, SLOW, delay)
 
     @fault
     def schedule(self, timetable: Timetable) -> AbstractAsyncContextManager[None]:

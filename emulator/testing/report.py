@@ -6,13 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.links import read_cuts
+from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status, machines_of
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import EVENTS, PODS
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.testing.waiting import containers_that_wait, is_ready
 
 if TYPE_CHECKING:
@@ -45,16 +46,11 @@ def describe(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
 
 async def _describe(name: str) -> dict[str, str]:
     status = await fetch_status(name)
-    faults = [str(cut) for cut in read_cuts(status["directory"])]
-    faults += [
-        f"{role['name']}: {role['fault']}"
-        for role in (status["etcd"], status["controlplane"], *machines_of(status))
-        if role.get("fault")
-    ]
-    faults += [
-        f"{role['name']}: slow"
-        for role in (status["etcd"], status["controlplane"], *machines_of(status))
-        if role.get("pause_s")
+    faults = [
+        f"{fault.machine}: {fault.kind}"
+        if isinstance(fault, ProcessFault) and not fault.program
+        else str(fault)
+        for fault in injector_of(status).faults()
     ]
     drops = await asyncio.gather(*(_drops(node) for node in machines_of(status) if node["ready"]))
     async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:

@@ -270,10 +270,17 @@ class SyncCluster:
         return self._within(lambda: self._cluster.capture(where, interface, namespace=namespace))
 
     def cut(
-        self, near: str, far: str | None = None, *, one_way: bool = False
+        self,
+        near: str,
+        far: str | None = None,
+        *,
+        one_way: bool = False,
+        namespace: str = "default",
     ) -> AbstractContextManager[None]:
-        """Partition two nodes or pods during a ``with`` block; see ``Cluster.cut``."""
-        return self._within(lambda: self._cluster.cut(near, far, one_way=one_way))
+        """Partition nodes or pods during a ``with`` block; see ``Cluster.cut``."""
+        return self._within(
+            lambda: self._cluster.cut(near, far, one_way=one_way, namespace=namespace)
+        )
 
     def impair(
         self, near: str, far: str | None = None, **impairment: Any

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.cluster.client.links import change_cuts
 from podwire.emulator.compare.contestants import find
 from podwire.emulator.compare.processes import play_with_processes
 from podwire.emulator.compare.story import Pace
@@ -33,7 +32,6 @@ def test_the_story_runs_on_processes_and_leaves_none(
         loss_percent=0,
         seed=1,
         tell=steps.append,
-        change_cuts=change_cuts,
     )
     assert steps[0] == "starting nodes"
     assert steps[-1] == "a node loses power"

@@ -129,7 +129,9 @@ def test_nothing_is_whole_while_a_fault_corrupts_packets(way: str) -> None:
     world = World(way, whole=True)
     net = world.net
     fault = Impairment(corrupt=10)
-    net.kernels[0].root.device("eth0").impairments = LinkImpairments({}, fault, random.Random(1))
+    net.kernels[0].root.device("eth0").impairments = LinkImpairments(
+        lambda _: (fault,), random.Random(1)
+    )
     world.ends[0].send(DATA)
     got = b""
     for _ in range(100):

@@ -63,7 +63,9 @@ class Node:
 
     def lose_all(self) -> None:
         """Cut the wire in the direction from this node."""
-        self.eth0.impairments = LinkImpairments({}, Impairment(100, "cut"), random.Random(0))
+        self.eth0.impairments = LinkImpairments(
+            lambda _: (Impairment(100, "cut"),), random.Random(0)
+        )
 
     def heal(self) -> None:
         self.eth0.impairments = None

@@ -88,9 +88,11 @@ async def test_servers_and_programs_are_down_or_slow(podwire_cluster: Cluster) -
                         await cluster.apply(config_map(server, "silent"))
                 await get()  # packets need neither
             assert await seconds(cluster.apply(config_map(server, "well"))) < 1
+            async with cluster.crash(server):
+                await get()
+            await cluster.apply(config_map(server, "restarted"))
         for fault, name, said in (
             (cluster.poweroff, "dns", "applies only to nodes, controlplane and etcd"),
-            (cluster.crash, "etcd", "etcd cannot crash in virtual time: use hang"),
             (cluster.hang, "node-7/kube-proxy", "unknown name 'node-7/kube-proxy'"),
         ):
             with pytest.raises(UsageError, match=said):

@@ -270,17 +270,15 @@ class NodeBird:
     def _is_emulated(self, ip: int) -> bool:
         """True for nodes if the session's packets take the emulated network."""
         links = self._links
-        is_broken = links is not None and links.are_broken(ip)
+        is_broken = links is not None and links.are_impaired(ip)
         return ip in self._by_ip and (self._config.emulates_control or is_broken)
 
     def _links_changed(self) -> None:
         """Let sessions over the host's network fall silent whose links were cut."""
         if self._daemon is None or self._links is None:
             return
-        losses = {host: self._links.incoming(ip) for host, ip in self._by_host.items()}
-        self._daemon.set_silent(
-            {host for host, loss in losses.items() if loss is not None and loss.loss == 100}
-        )
+        is_deaf_to = self._links.is_deaf_to
+        self._daemon.set_silent({host for host, ip in self._by_host.items() if is_deaf_to(ip)})
 
     def _bfd_host_of(self, ip: int) -> str | None:
         """The real address of a neighbour; None if the packet to it gets lost."""

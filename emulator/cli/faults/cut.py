@@ -1,24 +1,20 @@
-"""podwire cut: cut a link, or let it lose packets, until ``podwire heal``."""
+"""podwire cut: partition nodes or pods, or drop some of their packets, until ``podwire heal``."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.links import impair_link
+from podwire.emulator.cli.faults.link import add_sides, inject
+from podwire.emulator.cli.running_cluster import run_async
+from podwire.emulator.net.faults import Impairment
 
 if TYPE_CHECKING:
     import argparse
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_name_option(parser)
-    parser.add_argument(
-        "--one-way",
-        action="store_true",
-        help="drop only packets from the first side to the second (default: both directions)",
-    )
+    add_sides(parser, "drop")
     parser.add_argument(
         "--loss",
         type=int,
@@ -26,32 +22,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="PERCENT",
         help="percentage of packets to drop, from 1 to 100 (default: 100)",
     )
-    parser.add_argument(
-        "machines",
-        metavar="NODE[,NODE…]",
-        help="one side of the link: nodes, 'controlplane', 'etcd' or pods",
-    )
-    parser.add_argument(
-        "others",
-        metavar="NODE[,NODE…]",
-        nargs="?",
-        help="the other side of the link (default: everything else)",
-    )
 
 
 def run(args: argparse.Namespace) -> int:
-    return run_async(_run(args))
-
-
-async def _run(args: argparse.Namespace) -> int:
     if not 1 <= args.loss <= 100:
         raise UsageError(f"--loss must be between 1 and 100 percent, got {args.loss}")
-    made = await impair_link(
-        await fetch_status(args),
-        args.machines,
-        args.others,
-        loss=args.loss,
-        one_way=args.one_way,
-    )
-    print(f"{made}; 'podwire heal' restores the link")
-    return 0
+    return run_async(inject(args, Impairment(loss=args.loss)))

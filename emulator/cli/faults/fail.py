@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.failing import check_names, fail
-from podwire.emulator.cluster.supervisor.process_faults import SLOW
+from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.net.faults import SLOW
 
 if TYPE_CHECKING:
     import argparse
@@ -46,10 +46,12 @@ async def _run(args: argparse.Namespace) -> int:
         delay_s = found
     elif args.delay is not None:
         raise UsageError(f"--delay does not apply to {args.verb}; use 'podwire slow'")
-    status: dict[str, Any] = await fetch_status(args)
+    injector = injector_of(await fetch_status(args))
     names = [name for text in args.nodes for name in text.split(",") if name]
-    check_names(status, names, args.verb)
-    for name in names:
-        for text in await fail(status, name, args.verb, delay_s):
-            print(text)
+    # All names are checked before the first one fails.
+    plans = [await injector.plan_process(name, args.verb, delay_s) for name in names]
+    for faults in plans:
+        await injector.add(faults, replace=True)
+        for fault in faults:
+            print(fault.with_remedy())
     return 0

@@ -1,21 +1,14 @@
-"""podwire heal: end what the verbs did that break links, machines and programs."""
+"""podwire heal: end the faults of links, machines and programs."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.core.cuts import Cut, heal
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.faults.link import add_namespace_option
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.links import (
-    at_links,
-    change_cuts,
-    machines_of,
-    parse_names,
-    read_cuts,
-    servers_at_fault,
-    start_again,
-)
+from podwire.emulator.cluster.client.faults import failed_servers, injector_of
+from podwire.emulator.net.faults import ProcessFault
 
 if TYPE_CHECKING:
     import argparse
@@ -23,15 +16,17 @@ if TYPE_CHECKING:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
+    add_namespace_option(parser)
     parser.add_argument(
         "machines",
-        metavar="NODE[,NODE…]",
+        metavar="NAME[,NAME…]",
         nargs="?",
-        help="restore only these nodes, pods or programs, and their links (default: everything)",
+        help="restore only these nodes, pods, workloads, selectors or programs, and their links "
+        "(default: everything)",
     )
     parser.add_argument(
         "others",
-        metavar="NODE[,NODE…]",
+        metavar="NAME[,NAME…]",
         nargs="?",
         help="restore only the links between the first side and this one",
     )
@@ -42,55 +37,29 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    status = await fetch_status(args)
-    cuts = read_cuts(status["directory"])
-    pods = {name for cut in cuts for name, _ in cut.pods}
-    programs = {name for cut in cuts if cut.program for name in (cut.program, cut.place)}
-    known = [*machines_of(status), *programs, *pods]
-    known += [name.removeprefix("default/") for name in pods]
-    machines = known if args.machines is None else parse_names(args.machines, known, "heal")
-    others = () if args.others is None else parse_names(args.others, known, "heal")
-
-    def mend(cuts: tuple[Cut, ...]) -> tuple[Cut, ...]:
-        near, far = (
-            {*at_links(status, names), *(f"default/{name}" for name in names)}
-            for names in (machines, others)
-        )
-        return heal(cuts, near, far) if args.machines is not None else ()
-
-    remaining = mend(cuts)
-    roles = [status["etcd"], status["controlplane"], *status["nodes"]]
-    failed = [
-        role["name"]
-        for role in roles
-        if (role.get("fault") or role.get("pause_s")) and role["name"] in machines and not others
-    ]
-    if cuts == remaining and not failed:
-        if args.machines is not None:
-            raise UsageError(f"heal: {_nothing(args, cuts)}")
+    injector = injector_of(await fetch_status(args))
+    faults = active = injector.faults()
+    if args.machines is not None:
+        faults = injector.select(args.machines, args.others, args.namespace)
+    names = {
+        each: each.machine for each in active if isinstance(each, ProcessFault) and not each.program
+    }
+    if not faults and args.machines is not None:
+        where = args.machines if args.others is None else f"{args.machines} {args.others}"
+        links = "; ".join(str(each) for each in active if each not in names)
+        others = f" (active link faults: {links})" if links else ""
+        raise UsageError(f"heal: no fault is active at {where}{others}")
+    if not faults:
         print("nothing to heal")
         return 0
     try:
-        # First the links: a machine that is cut off does not become ready.
-        await change_cuts(status, mend)
-        for cut in cuts:
-            if cut not in remaining:
-                print(f"healed: {cut}")
+        await injector.heal(faults)
     finally:
-        # Also if links could not be healed, as on a full disk.
-        if failed:
-            await start_again(status, failed)
-            after = await fetch_status(args)
-            away = servers_at_fault(after)
-            for name in failed:
-                later = f"; it becomes ready when {away} can be reached" if away else ""
-                print(f"healed: {name}{later}")
-            # One that hung may have missed the last change.
-            await change_cuts(after, lambda cuts: cuts)
+        # Some may have ended even if others could not, as on a full disk.
+        after = await fetch_status(args)
+        remaining, away = injector_of(after).faults(), failed_servers(after)
+        later = f"; it becomes ready when {away} can be reached" if away else ""
+        for fault in faults:
+            if fault not in remaining:
+                print(f"healed: {names[fault]}{later}" if fault in names else f"healed: {fault}")
     return 0
-
-
-def _nothing(args: argparse.Namespace, cuts: tuple[Cut, ...]) -> str:
-    where = args.machines if args.others is None else f"{args.machines} {args.others}"
-    others = f" (active link faults: {'; '.join(map(str, cuts))})" if cuts else ""
-    return f"no fault is active at {where}{others}"

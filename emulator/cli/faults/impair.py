@@ -1,13 +1,15 @@
-"""podwire impair: make the link between machines or pods a bad one, until ``podwire heal``."""
+"""podwire impair: degrade the link between machines or pods until ``podwire heal``."""
 
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.links import impair_link
+from podwire.emulator.cli.faults.link import add_sides, inject
+from podwire.emulator.cli.running_cluster import run_async
+from podwire.emulator.cluster.faults.injector import MAX_MTU, MIN_MTU, check_impairment
+from podwire.emulator.net.faults import Impairment
 
 if TYPE_CHECKING:
     import argparse
@@ -25,7 +27,7 @@ _PERCENTAGES: Final = {
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    add_name_option(parser)
+    add_sides(parser, "affect")
     for name, text in _PERCENTAGES.items():
         parser.add_argument(f"--{name}", type=float, default=0, metavar="PERCENT", help=text)
     parser.add_argument(
@@ -46,69 +48,43 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="bandwidth limit per second, such as 500kbit, 10mbit or 1gbit (default: no limit)",
     )
     parser.add_argument(
+        "--mtu",
+        type=int,
+        metavar="BYTES",
+        help="silently drop IP packets longer than this; between nodes, tunnel headers count "
+        "(default: no limit)",
+    )
+    parser.add_argument(
         "--port",
         type=int,
         default=0,
-        help="affect only packets of this port; for pods only (default: all packets)",
-    )
-    parser.add_argument(
-        "--one-way",
-        action="store_true",
-        help="affect only packets from the first side to the second (default: both directions)",
-    )
-    parser.add_argument(
-        "machines",
-        metavar="NAME[,NAME…]",
-        help="one side of the link: nodes, 'controlplane', 'etcd' or pods",
-    )
-    parser.add_argument(
-        "others",
-        metavar="NAME[,NAME…]",
-        nargs="?",
-        help="the other side of the link (default: everything else)",
+        help="affect only packets of this port; needs pods on one side (default: all packets)",
     )
 
 
 def run(args: argparse.Namespace) -> int:
-    return run_async(_run(args))
+    return run_async(inject(args, _impairment(args)))
 
 
-async def _run(args: argparse.Namespace) -> int:
-    made = await impair_link(
-        await fetch_status(args),
-        args.machines,
-        args.others,
-        one_way=args.one_way,
-        **_impairment(args),
-    )
-    print(f"{made}; 'podwire heal' restores the link")
-    return 0
-
-
-def _impairment(args: argparse.Namespace) -> dict[str, Any]:
-    """The fields of a Cut; raises UsageError."""
-    found: dict[str, Any] = {name: getattr(args, name) for name in _PERCENTAGES}
-    for name, percent in found.items():
-        if not 0 <= percent <= 100:
-            raise UsageError(f"--{name} must be between 0 and 100 percent, got {percent:g}")
-    for name in ("delay", "jitter"):
-        found[f"{name}_s"] = _quantity(
-            f"--{name}", getattr(args, name), _TIME, {"ms": 1e-3, "s": 1}
-        )
-    if args.rate is not None:
-        found["rate"] = int(_quantity("--rate", args.rate, _RATE, _BITS))
-        if not found["rate"]:
-            raise UsageError(
-                "--rate must be at least 1 bit per second; use 'podwire cut' to drop all packets"
-            )
-    if not any(found.values()):
+def _impairment(args: argparse.Namespace) -> Impairment:
+    """Parse and validate the options; raises UsageError."""
+    rate = 0 if args.rate is None else int(_quantity("--rate", args.rate, _RATE, _BITS))
+    if args.rate is not None and not rate:
         raise UsageError(
-            "impair needs at least one of --loss, --delay, --jitter, --rate, --duplicate, "
-            "--reorder or --corrupt"
+            "--rate must be at least 1 bit per second; use 'podwire cut' to drop all packets"
         )
-    if not 0 <= args.port < 65536:
-        raise UsageError(f"--port must be between 1 and 65535, got {args.port}")
-    return {**found, "port": args.port}
+    if args.mtu == 0:
+        raise UsageError(f"--mtu must be between {MIN_MTU} and {MAX_MTU} bytes, got 0")
+    impairment = Impairment(
+        delay_s=_quantity("--delay", args.delay, _TIME, _SECONDS),
+        jitter_s=_quantity("--jitter", args.jitter, _TIME, _SECONDS),
+        rate=rate,
+        port=args.port,
+        mtu=args.mtu or 0,
+        **{name: getattr(args, name) for name in _PERCENTAGES},
+    )
+    check_impairment(impairment, "--")
+    return impairment
 
 
 def _quantity(name: str, text: str, form: re.Pattern[str], units: dict[str, float]) -> float:

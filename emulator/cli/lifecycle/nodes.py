@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import write_fault
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
-from podwire.emulator.cluster.client.links import at_links, read_cuts, servers_at_fault
+from podwire.emulator.cluster.client.faults import failed_servers, injector_of
 from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
-from podwire.emulator.cluster.supervisor.process_faults import PROCESS_FAULTS, describe_fault
+from podwire.emulator.cluster.faults.injector import host_of
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.faults import ProcessFault, machine, machine_links
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor import SupervisorClient
@@ -93,7 +94,7 @@ async def _add(args: argparse.Namespace) -> int:
                 outcome = _describe_failed_addition(status, after, wanted, following)
                 raise PodwireError(f"{error}; {outcome}") from None
             status = await fetch_status(args)
-            if away := servers_at_fault(status):
+            if away := failed_servers(status):
                 print(f"{name} has started, and joins when {away} can be reached")
             else:
                 print(f"{name} joined")
@@ -195,7 +196,7 @@ async def _remove(args: argparse.Namespace) -> int:
 def _is_dead(status: Object, name: str) -> bool:
     """Whether a node has crashed or is powered off: its pods will never run again."""
     faults = [node["fault"] for node in status["nodes"] if node["name"] == name]
-    return any(fault and not PROCESS_FAULTS[fault].keeps_state for fault in faults)
+    return any(fault and not ProcessFault(fault).keeps_state for fault in faults)
 
 
 def _why_unreachable(status: Object, name: str) -> str:
@@ -204,15 +205,15 @@ def _why_unreachable(status: Object, name: str) -> str:
     if node is None or _is_dead(status, name):
         return ""
     if node["fault"]:
-        return describe_fault(name, node["fault"])
+        return ProcessFault(node["fault"], name).with_remedy()
     # 'podwire slow' suspends a process too, but resumes it.
     if (pid := node["pid"]) and not node["pause_s"] and is_suspended(pid):
         return f"its process is suspended; 'kill -CONT {pid}' resumes it"
-    (server,) = at_links(status, ["controlplane"])
-    for cut in read_cuts(status["directory"]) if server != name else ():
-        is_partition = cut.loss == 100 and not cut.program
-        if is_partition and (cut.affects(name, server) or cut.affects(server, name)):
-            return f"{cut}; 'podwire heal {cut.machines[0]}' restores it"
+    node_end, server = machine(name), machine(host_of(status, "controlplane"))
+    for link in machine_links(injector_of(status).faults()) if server != node_end else ():
+        is_crossed = link.affects(node_end, server) or link.affects(server, node_end)
+        if is_crossed and link.impairment.loss == 100:
+            return f"{link}; 'podwire heal {link.near[0]}' restores it"
     return ""
 
 

@@ -7,7 +7,6 @@ for scripts and container health checks.
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 import datetime
 import json
 import sys
@@ -21,17 +20,17 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.client.topology import events_of
 from podwire.emulator.cluster.state.directory import CUTS, ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
-from podwire.emulator.cluster.supervisor.process_faults import describe_fault, describe_slowness
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import from_json, machine_faults, to_json
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
-    from podwire.agents.node.core.cuts import Cut
+    from podwire.emulator.net.topology import ActiveFault
 
 # The Service of cluster DNS, unless a user's took its place.
 DNS_SERVICE: Final = "kube-system/kube-dns"
@@ -102,17 +101,20 @@ async def _status(args: argparse.Namespace) -> dict[str, Any]:
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
     status["faults"] = disk_faults(status["directory"])
-    status["cuts"] = [dataclasses.asdict(cut) for cut in _cuts(status)]
+    active = await _active_faults(status)
+    status["cuts"] = [to_json(each.fault, each.pods) for each in active]
+    if status["supervisor"] is None:
+        status["topology"]["faults"] = [each.to_json() for each in active]
     return status
 
 
-def _cuts(status: dict[str, Any]) -> Iterable[Cut]:
-    """The links that are cut; most clusters have none, and need none of their code."""
-    if not Path(status["directory"], CUTS).exists():
+async def _active_faults(status: dict[str, Any]) -> Sequence[ActiveFault]:
+    """Return the faults of links and programs; most clusters have none, and need no such code."""
+    if not Path(status["directory"], CUTS).exists():  # noqa: ASYNC240 - nothing else runs
         return ()
-    from podwire.emulator.cluster.client.links import read_cuts
+    from podwire.emulator.cluster.client.faults import injector_of
 
-    return read_cuts(status["directory"])
+    return await injector_of(status).active()
 
 
 def _ready(entry: dict[str, Any]) -> str:
@@ -151,15 +153,8 @@ def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
     # No markup: text of the processes may contain brackets.
     console = Console(width=width, markup=False, highlight=False, emoji=False)
     console.print(table)
-    faults = [
-        describe_fault(entry["name"], entry["fault"]) for entry in roles if entry.get("fault")
-    ]
-    faults += [
-        describe_slowness(entry["name"], entry["pause_s"])
-        for entry in roles
-        if entry.get("pause_s")
-    ]
-    faults += [f"{cut} (podwire heal)" for cut in _cuts(status)]
+    faults = [fault.with_remedy() for fault in machine_faults(roles)]
+    faults += [f"{fault} (podwire heal)" for fault in from_json(status["cuts"])]
     faults += [f"{entry['name']}: {text}" for entry in roles for text in entry.get("faults", ())]
     faults += status["faults"]
     if faults:

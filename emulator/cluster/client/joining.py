@@ -114,14 +114,14 @@ def _status(cluster: str) -> dict[str, Any]:
 def _fault(cluster: str, nodes: Collection[str]) -> str:
     """What the cluster's user has done to one of these nodes; "" if it is something else."""
     from podwire.emulator.cluster.client.status import machines_of
-    from podwire.emulator.cluster.supervisor.process_faults import describe_fault
+    from podwire.emulator.net.faults import ProcessFault
 
     try:
         found = machines_of(_status(cluster))
     except PodwireError:
         return ""
     faults = ((node["name"], node.get("fault")) for node in found if node["name"] in nodes)
-    return next((describe_fault(name, fault) for name, fault in faults if fault), "")
+    return next((ProcessFault(fault, name).with_remedy() for name, fault in faults if fault), "")
 
 
 def _ask(

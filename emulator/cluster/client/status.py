@@ -21,13 +21,13 @@ from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import with_state
-from podwire.emulator.cluster.supervisor.process_faults import describe_fault
 from podwire.emulator.cluster.supervisor.status_document import topology_fields
 from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Machine, State, Topology
 
 if TYPE_CHECKING:
@@ -131,14 +131,14 @@ def check_api_server(status: dict[str, Any], *, writes: bool = False) -> None:
     """
     for name in ("controlplane", "etcd") if writes else ("controlplane",):
         if fault := status[name].get("fault"):
-            raise PodwireError(describe_fault(name, fault))
+            raise PodwireError(ProcessFault(fault, name).with_remedy())
 
 
 async def check_node(node: dict[str, Any]) -> None:
     """Raise PodwireError if a node does not answer, with the reason."""
     name = node["name"]
     if node.get("fault"):
-        raise PodwireError(describe_fault(name, node["fault"]))
+        raise PodwireError(ProcessFault(node["fault"], name).with_remedy())
     if not node["ready"]:
         return  # it may answer all the same, or tells why not
     try:

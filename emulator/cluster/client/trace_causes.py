@@ -7,11 +7,12 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.faults import impairments, machine, machine_links
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping, Sequence
 
-    from podwire.agents.node.core.cuts import Cut
+    from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Machine
 
 # How the kernel calls it when a packet waits for a MAC address.
@@ -35,7 +36,7 @@ def silent_machine(steps: Sequence[Mapping[str, Any]], silent: Mapping[str, str]
 
 
 def cut_link(
-    steps: Sequence[Mapping[str, Any]], owners: Mapping[str, str], cuts: Iterable[Cut]
+    steps: Sequence[Mapping[str, Any]], owners: Mapping[str, str], faults: Iterable[Fault]
 ) -> str:
     """The cut link on which a node's last question by ARP gets lost, or "".
 
@@ -45,11 +46,11 @@ def cut_link(
     if not steps or not steps[-1]["detail"].endswith(ASKING):
         return ""
     node, owner = steps[-1]["node"], owners.get(steps[-1]["detail"].partition(" ")[0])
-    for cut in cuts:
-        is_link = not (cut.pods or cut.program)
-        if owner and is_link and (cut.affects(node, owner) or cut.affects(owner, node)):
-            return f"{cut} (podwire heal)"
-    return ""
+    if not owner:
+        return ""
+    links, near, far = machine_links(faults), machine(node), machine(owner)
+    found = (*impairments(links, near, far), *impairments(links, far, near))
+    return max(found, key=lambda each: each.loss).reason if found else ""
 
 
 def outside_the_cluster(source: Machine | None, target: str, ranges: Mapping[str, Any]) -> str:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.links import read_cuts
+from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.client.trace_causes import (
@@ -22,7 +22,6 @@ from podwire.emulator.cluster.client.trace_causes import (
     silent_machine,
 )
 from podwire.emulator.cluster.client.trace_text import last_seen, render
-from podwire.emulator.cluster.supervisor.process_faults import describe_fault, describe_slowness
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.node_messages import ProbeOutcome
 from podwire.emulator.kube.apimachinery.names import port_name
@@ -31,14 +30,15 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import format_ip, is_port, parse_ip
+from podwire.emulator.net.faults import SLOW, ProcessFault
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from podwire.agents.node.core.cuts import Cut
     from podwire.emulator.host.control.node_messages import Namespace, PlannedProbe, Step
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.net.faults import Fault
 
 Status = dict[str, Any]
 
@@ -121,7 +121,7 @@ async def trace(
             ends = await find_ends(client, status, source, target, namespace, udp)
         except ApiUnreachableError:
             if fault := status["controlplane"].get("fault"):
-                why = describe_fault("controlplane", fault)
+                why = ProcessFault(fault, "controlplane").with_remedy()
                 raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
             raise
         names = await pod_names(client)
@@ -132,9 +132,11 @@ async def trace(
                 for node in machines_of(status)
                 if node["name"] not in silent
             }
-            cuts = read_cuts(status["directory"])
-            traced = await follow(client, status, ends, names, nodes, silent, cuts, udp, timeout_s)
-    return traced._replace(faults=tuple(_lasting_faults(status)))
+            faults = injector_of(status).faults()
+            traced = await follow(
+                client, status, ends, names, nodes, silent, faults, udp, timeout_s
+            )
+    return traced
 
 
 class _NoApi:
@@ -146,20 +148,14 @@ class _NoApi:
     list = get
 
 
-def _lasting_faults(status: Status) -> Iterator[str]:
-    """What fails without a trace of its own in the steps."""
-    for role in (*machines_of(status), status["controlplane"], status["etcd"]):
-        if role.get("pause_s"):
-            yield describe_slowness(role["name"], role["pause_s"])
-    for server in (status["controlplane"], status["etcd"]):
-        if server.get("fault"):
-            yield describe_fault(server["name"], server["fault"])
-    yield from program_faults(read_cuts(status["directory"]))
-
-
-def program_faults(cuts: Iterable[Cut]) -> Iterator[str]:
-    """The programs that fail because of these cuts."""
-    return (f"{cut} (podwire heal)" for cut in cuts if cut.program)
+def _unseen_faults(faults: Iterable[Fault]) -> Iterator[str]:
+    """Describe the faults that leave no step in a trace."""
+    for fault in faults:
+        if isinstance(fault, ProcessFault):
+            if fault.program:
+                yield f"{fault} (podwire heal)"
+            elif fault.kind == SLOW or fault.machine in ("controlplane", "etcd"):
+                yield fault.with_remedy()
 
 
 async def find_ends(
@@ -177,7 +173,7 @@ async def follow(
     names: dict[str, str],
     nodes: Mapping[str, NodeClient],
     silent: Mapping[str, str],
-    cuts: Iterable[Cut],
+    faults: Sequence[Fault],
     udp: bool,
     timeout_s: float,
 ) -> Traced:
@@ -207,7 +203,7 @@ async def follow(
         by_ip = {node["ip"]: silent.get(node["name"], "") for node in machines_of(status)}
         cause = (
             silent_machine(steps, by_ip)
-            or cut_link(steps, _owners(nodes, spaces), cuts)
+            or cut_link(steps, _owners(nodes, spaces), faults)
             or outside_the_cluster(_topology(status).by_name.get(begin.node), end.ip, status)
             or await _service_cause(client, end, udp)
             or refusing(steps, pods)
@@ -221,7 +217,16 @@ async def follow(
         )
     network = status["network"]
     hidden = networks.find(network).hidden_comments if network else ""
-    return Traced(begin, end, probe, steps, pods, {**answer, "cause": cause}, hidden)
+    return Traced(
+        begin,
+        end,
+        probe,
+        steps,
+        pods,
+        {**answer, "cause": cause},
+        hidden,
+        tuple(_unseen_faults(faults)),
+    )
 
 
 def _topology(status: Status) -> Topology:

@@ -15,11 +15,11 @@ from podwire.agents.node.daemon import run_node
 from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.underlay_map import UnderlayEntry, expect
 from podwire.emulator.cluster.components.control_plane_role import kubeconfig
+from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
-from podwire.emulator.cluster.state.directory import CUTS
 from podwire.emulator.cluster.state.home import image_folder
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
@@ -218,7 +218,7 @@ def node_config(
         pulls_images=plan.spec.image_source == "registry",
         joins_last=node.spec.joins_last and plan.spec.dns,
         docker_bridge=None if bridge is None else (bridge.ip, bridge.length),
-        cuts_file=plan.directory / CUTS,
+        fault_store=FileStore(plan.directory),
         emulates_control=plan.spec.emulates_control,
         admin_kubeconfig=credentials.kubeconfig(ADMIN),
     )

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgpack
 
+from podwire.agents.node.core.fault_state import FaultState
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.cluster_file import ROLES
@@ -28,11 +29,7 @@ from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
 from podwire.emulator.cluster.supervisor.membership import changes
 from podwire.emulator.cluster.supervisor.process_faults import (
-    PROCESS_FAULTS,
-    SLOW,
     begin_fault,
-    describe_fault,
-    describe_slowness,
     reset_connections,
 )
 from podwire.emulator.cluster.supervisor.role_state import RESTART_FIRST_S, RoleState
@@ -42,7 +39,7 @@ from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.supervisor.watched_process import has_ended, how_ended
 from podwire.emulator.cluster.supervisor.zygote import MAX_MESSAGE_BYTES
 from podwire.emulator.host.sockets.control import Call, ControlServer
-from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, ProcessFault
 from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
@@ -97,6 +94,7 @@ class Supervisor:
         names = ["etcd"] if plan.embedded_etcd else []
         names += ["controlplane", *(node.spec.name for node in plan.nodes)]
         self.roles = {name: RoleState(name) for name in names}
+        self.faults = FaultState()
         self._changed = asyncio.Event()
         self._stopping = asyncio.Event()
         self._up = False
@@ -143,6 +141,7 @@ class Supervisor:
                 SupervisorMethod.FAIL: self._serve_fail,
                 SupervisorMethod.HEAL: self._serve_heal,
                 SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
+                SupervisorMethod.SET_FAULTS: self._set_faults,
                 **Joining(self, self._log).handlers,
             },
             self._log,
@@ -321,7 +320,7 @@ class Supervisor:
         self._stopping.set()
         self._to_fork.clear()
         for state in self.roles.values():
-            state.be_fast()
+            state.end_slowness()
         for handle in self._restarts.values():
             handle.cancel()
         self._restarts.clear()
@@ -376,8 +375,8 @@ class Supervisor:
     async def _serve_restart(self, call: Call) -> int:
         """Kill one role with SIGKILL, so that it is restarted; returns its pid."""
         state = self._role(call)
-        if state.fault:
-            raise UsageError(describe_fault(state.role, state.fault))
+        if state.injected is not None and state.fault:
+            raise UsageError(state.injected.with_remedy())
         if not state.pid:
             raise UsageError(f"{state.role} is not running")
         os.kill(state.pid, signal.SIGKILL)
@@ -390,34 +389,36 @@ class Supervisor:
         return self.roles[name]
 
     async def _serve_fail(self, call: Call) -> None:
-        """Let one role fail until it is healed; ``fault`` is a key of PROCESS_FAULTS."""
+        """Inject a fault into one role's process until it is healed."""
         state, fault = self._role(call), call.param("fault", str)
-        if fault not in (*PROCESS_FAULTS, SLOW):
-            raise UsageError(
-                f"unknown fault {fault!r} (available: {', '.join(PROCESS_FAULTS)}, {SLOW})"
-            )
+        kinds = (CRASH, POWEROFF, HANG, SLOW)
+        if fault not in kinds:
+            raise UsageError(f"unknown fault {fault!r} (available: {', '.join(kinds)})")
         if not self._up:
             raise UsageError(f"cluster {self.plan.spec.name!r} is still starting")
-        if state.fault:
-            raise UsageError(describe_fault(state.role, state.fault))
-        if state.pause_s:
-            raise UsageError(describe_slowness(state.role, state.pause_s))
+        if state.injected is not None:
+            raise UsageError(state.injected.with_remedy())
+        delay_s = call.param("delay_s", float) if fault == SLOW else 0.0
+        state.injected = ProcessFault(fault, state.role, delay_s=delay_s)
+        self._log.info("%s", state.injected)
         if fault == SLOW:
-            state.pause_s = call.param("delay_s", float)
-            slowing = slow_down(lambda: state.pid, state.pause_s)
+            slowing = slow_down(lambda: state.pid, delay_s)
             state.slowing = asyncio.create_task(slowing, name=f"{state.role}.slow")
-            self._log.info("%s is slow", state.role)
             self.topology.update()
             return
-        state.fault = fault
         self.cancel_restart(state.role)
         self.topology.update()
-        self._log.info("%s %s", state.role, PROCESS_FAULTS[fault].text)
         if state.pid:
             await begin_fault(fault, state.pid, self.plan.socket(state.role))
         if self._listener is not None and (state.role, fault) == ("controlplane", "crash"):
             with contextlib.suppress(OSError):
                 self._listener.shutdown(socket.SHUT_RDWR)
+
+    async def _set_faults(self, call: Call) -> list[Any]:
+        """Take note of the faults of links and programs; the nodes apply them."""
+        self.faults.merge(call.param("message", dict))
+        self.topology.update()
+        return []
 
     async def _serve_heal(self, call: Call) -> None:
         """End the fault of one role, as others of ``healing`` too; returns when it is ready again.
@@ -426,19 +427,19 @@ class Supervisor:
         """
         state = self._role(call)
         needed = {*SERVERS} - {state.role, *call.param("healing", list, [])}
-        state.be_fast()
+        state.end_slowness()
         self.topology.update()
-        if not state.fault:
+        if state.injected is None:
             return
         self._log.info("%s is healed", state.role)
-        if PROCESS_FAULTS[state.fault].keeps_state and state.pid:
+        if state.injected.keeps_state and state.pid:
             os.kill(state.pid, signal.SIGCONT)
-            state.fault = ""
+            state.injected = None
             self.topology.update()
         else:
             await self.end_processes([state])
             if state.fault:  # nobody else has healed it meanwhile
-                state.fault, state.backoff_s = "", RESTART_FIRST_S
+                state.injected, state.backoff_s = None, RESTART_FIRST_S
                 self.spawn(state)
         while not (state.ready or state.fault or self._stopping.is_set()):
             if self._lacks_server(needed):
@@ -468,14 +469,14 @@ class Supervisor:
         if self.laptop is not None:
             plan = replace(plan, nodes=(*plan.nodes, self.laptop))
         states: dict[str, State] = {}
-        faults: list[ActiveFault] = []
+        faults = [*self.faults.active]
         for name, role in self.roles.items():
             if role.is_leaving:
                 states[name] = "stopping"
             elif not role.ready:
                 states[name] = "crashed" if name in self._restarts else "starting"
-            if role.fault or role.pause_s:
-                faults.append(ActiveFault(ProcessFault(role.fault or SLOW, name, "", role.pause_s)))
+            if role.injected is not None:
+                faults.append(ActiveFault(role.injected))
         return with_state(plan.topology, states, faults)
 
     def status(self) -> dict[str, Any]:

@@ -126,7 +126,7 @@ class Joining:
             remove_node(supervisor.plan, name)  # it refuses the last one
             state = supervisor.roles[name]
             state.is_leaving = True
-            state.be_fast()
+            state.end_slowness()
             supervisor.cancel_restart(name)
             supervisor.topology.update()
             self._log.info("%s leaves", name)

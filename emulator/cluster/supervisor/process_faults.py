@@ -1,6 +1,6 @@
-"""Ways in which ``podwire`` lets a process fail until it is healed.
+"""Applies a machine's ``ProcessFault`` to its process, with signals.
 
-A stopped process keeps its sockets open and answers nothing, so to others it is a machine that
+A stopped process keeps its sockets open and does not respond, so to its peers it is a machine that
 hangs or has no power.
 """
 
@@ -10,10 +10,11 @@ import asyncio
 import contextlib
 import os
 import signal
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.faults import CRASH
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -25,44 +26,13 @@ if TYPE_CHECKING:
 ANSWER_TIMEOUT_S: Final = 1.0
 
 
-class ProcessFault(NamedTuple):
-    """``text`` completes "node-1 …"; ``keeps_state``: the process goes on when it is healed."""
-
-    text: str
-    keeps_state: bool = False
-
-
-PROCESS_FAULTS: Final = {
-    "crash": ProcessFault("has crashed"),
-    "poweroff": ProcessFault("is powered off"),
-    "hang": ProcessFault("hangs", keeps_state=True),
-}
-
-
-# Such a process is no fault of these: it answers, but late.
-SLOW: Final = "slow"
-
-
-def describe_slowness(role: str, delay_s: float) -> str:
-    """Say that a role is slow, and how to end it."""
-    return (
-        f"{role} is slow: it pauses for {delay_s:g} s at a time (podwire slow); 'podwire heal "
-        f"{role}' restores it"
-    )
-
-
-def describe_fault(role: str, verb: str) -> str:
-    """Say what is wrong with a role, and how to end it."""
-    return f"{role} {PROCESS_FAULTS[verb].text} (podwire {verb}); 'podwire heal {role}' restores it"
-
-
-async def begin_fault(verb: str, pid: int, control_socket: Path) -> None:
+async def begin_fault(kind: str, pid: int, control_socket: Path) -> None:
     """Let a process fail.  ``control_socket`` is a node's; other roles have none."""
-    if verb == "crash":
+    if kind == CRASH:
         # A node's kernel resets its connections before it dies.
         await _call(control_socket, NodeClient.crash)
     with contextlib.suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGKILL if verb == "crash" else signal.SIGSTOP)
+        os.kill(pid, signal.SIGKILL if kind == CRASH else signal.SIGSTOP)
 
 
 async def reset_connections(control_sockets: Iterable[Path], ip: int, died_at: float) -> None:

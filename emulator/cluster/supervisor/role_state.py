@@ -5,8 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.net.faults import SLOW
+
 if TYPE_CHECKING:
     import asyncio
+
+    from podwire.emulator.net.faults import ProcessFault
 
 # Backoff of a crashing role: it doubles at each restart, like the kubelet's, which begins at 10 s.
 # It is shorter here since developers wait for it.  Like a container's, the first restart after a
@@ -35,15 +39,23 @@ class RoleState:
     is_leaving: bool = False
     # For the zygote, if it is a machine that no plan has.
     node: dict[str, Any] | None = None
-    # The verb that made it fail on purpose: it is not restarted until it is healed.
-    fault: str = ""
-    # ``podwire slow``: how long it stands still at a time, and the task that stops it.
-    pause_s: float = 0.0
+    # The process is not restarted until its fault is healed.
+    injected: ProcessFault | None = None
+    # The task that suspends a slow process.
     slowing: asyncio.Task[None] | None = None
 
-    def be_fast(self) -> None:
-        """End what ``podwire slow`` has begun."""
-        self.pause_s = 0.0
+    @property
+    def fault(self) -> str:
+        """The kind of the fault that has stopped the process, or ""."""
+        return "" if self.injected is None or self.injected.kind == SLOW else self.injected.kind
+
+    @property
+    def pause_s(self) -> float:
+        """How long a slow process is suspended at a time, or 0."""
+        return 0.0 if self.injected is None else float(self.injected.delay_s)
+
+    def end_slowness(self) -> None:
+        """Heal the fault of ``podwire slow``."""
         if self.slowing is not None:
             self.slowing.cancel()
-            self.slowing = None
+            self.injected = self.slowing = None

@@ -1,4 +1,4 @@
-"""Makes processes slow: each stands still for a moment, again and again."""
+"""Slows a process down by suspending it periodically."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MIN_RUN_S: Final = 0.02
 
 
 async def slow_down(pid_of: Callable[[], int], pause_s: float) -> None:
-    """Stop a process for ``pause_s`` again and again, until cancelled.
+    """Stop a process for ``pause_s`` at a time, until cancelled.
 
     ``pid_of`` returns 0 while it does not run: it may crash and start again.
     """

@@ -13,9 +13,11 @@ code from a plan.  Each runs on a simulated host.
 from __future__ import annotations
 
 import dataclasses
+import functools
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.cluster.components.control_plane_role import (
     PRIVATE,
     controlplane_config,
@@ -23,20 +25,25 @@ from podwire.emulator.cluster.components.control_plane_role import (
 )
 from podwire.emulator.cluster.components.controlplane import run_controlplane
 from podwire.emulator.cluster.components.roles import node_configs
+from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.state.credentials import ADMIN
+from podwire.emulator.cluster.supervisor.live_topology import with_state
 from podwire.emulator.cluster.supervisor.role_state import RoleState
 from podwire.emulator.cluster.supervisor.status_document import status_document
+from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
 from podwire.emulator.cluster.virtual.unsupported import check_supported
 from podwire.emulator.kube.client.rest import RestClient
+from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping, Sequence
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.sim.world import World
 
 START_WITHIN_S: Final = 60.0
@@ -61,6 +68,10 @@ class VirtualCluster:
         }
         self.nodes = [NodeHost(site, config) for config in node_configs(plan, self.credentials)]
         self.components = {**self.servers, **{node.name: node for node in self.nodes}}
+        self.fault_store = site.faults
+        self.failed = HostFaults(
+            world.fabric, self.components, functools.partial(until_ready, world)
+        )
 
     @classmethod
     async def start(cls, world: World, spec: ClusterSpec, directory: Path) -> VirtualCluster:
@@ -95,10 +106,24 @@ class VirtualCluster:
 
     def status(self) -> dict[str, Any]:
         """Return the supervisor's status document."""
+        failed = self.failed.active
         states = {
-            name: RoleState(name, ready=each.is_ready) for name, each in self.components.items()
+            name: RoleState(name, ready=each.is_ready, injected=failed.get(name))
+            for name, each in self.components.items()
         }
-        return status_document(self.plan, states, self.plan.topology, None, is_up=True)
+        faults = map(ActiveFault, (*self.fault_store.read()[1], *failed.values()))
+        topology = with_state(self.plan.topology, {}, faults)
+        return status_document(self.plan, states, topology, None, is_up=True)
+
+    def injector(self, api: RestClient) -> Injector:
+        """Return the fault injector, for the cluster as it is now."""
+
+        async def list_objects(resource: Resource) -> Sequence[Mapping[str, Any]]:
+            check_api_server(status)
+            return (await api.list(resource)).items
+
+        status = self.status()
+        return Injector(status, self.fault_store, self.failed, list_objects)
 
     async def stop(self) -> None:
         """Power off all hosts."""

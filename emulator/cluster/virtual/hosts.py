@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.daemon import Node
 from podwire.emulator.cluster.components import etcd_role
+from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.cluster.virtual.sockets import SimGuard
 from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.net.addr import format_ip
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class Site:
-    """What the hosts of one cluster share: the link layer, the control channel and the peers.
+    """What the hosts of one cluster share: link layer, control channel, peers and faults.
 
     The daemons' sockets between the emulated addresses in ``direct`` bypass the emulated kernels.
     """
@@ -45,6 +46,7 @@ class Site:
         self.direct = direct
         self.segment = Segment(world)
         self.control = InProcess()
+        self.faults = MemoryStore(self.control)
         # The machines that have started, in that order.  Their addresses never change.
         self._peers: list[UnderlayEntry] = []
         self._peers_changed = asyncio.Event()
@@ -124,7 +126,8 @@ class NodeHost(Component):
     node: Node
 
     def __init__(self, site: Site, config: NodeConfig) -> None:
-        self.config = config
+        self.config = dataclasses.replace(config, fault_store=site.faults)
+        site.faults.addresses.append(str(config.control_socket))
         self.address = format_ip(config.ip)
         # Of the link transport; a change applies at the next start.
         self.mtu = MTU

@@ -140,6 +140,7 @@ class SimulatedNode:
         self.name = config.name
         self.address = self._machine.address
         self.host = self._machine.host
+        self.fault_store = site.faults
         # ``api.nodes`` has the names of all Nodes.
         self.api = api
         # Of the link transport; a change applies at the next start.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.host.control.client import TypedClient
@@ -139,6 +139,10 @@ class NodeClient(TypedClient):
         await self._call(NodeMethod.GIVE_BACK)
 
     # Faults
+
+    async def set_faults(self, message: dict[str, Any]) -> list[Any]:
+        """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
+        return cast("list[Any]", await self._call(NodeMethod.SET_FAULTS, message=message))
 
     async def read_cuts(self) -> None:
         """Apply the cluster's stored link faults."""

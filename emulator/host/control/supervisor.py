@@ -57,6 +57,10 @@ class SupervisorClient(TypedClient):
 
     # Faults
 
+    async def set_faults(self, message: dict[str, Any]) -> list[Any]:
+        """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
+        return cast("list[Any]", await self._call(SupervisorMethod.SET_FAULTS, message=message))
+
     async def fail(self, role: str, fault: str, delay_s: float = 0.0) -> None:
         """Inject a fault into a component's process until ``heal``."""
         await self._call(SupervisorMethod.FAIL, role=role, fault=fault, delay_s=float(delay_s))

@@ -131,13 +131,15 @@ class ControlServer:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         running: dict[int, tuple[asyncio.Task[None], Call]] = {}
+        # A request that waited while the process was suspended still starts.
+        cancel_soon = asyncio.get_running_loop().call_soon
         try:
             async with asyncio.TaskGroup() as group:
                 while (message := await _read_frame(reader)) is not None:
                     number = message["id"]
                     if message.get("cancel"):
                         if number in running:
-                            running.pop(number)[0].cancel()
+                            cancel_soon(running.pop(number)[0].cancel)
                     elif "feed" in message:
                         if number in running:
                             _feed_call(running[number][1], message["feed"])
@@ -155,7 +157,7 @@ class ControlServer:
                         running[number] = (task, call)
                         task.add_done_callback(functools.partial(_forget, running, number))
                 for task, _ in list(running.values()):
-                    task.cancel()
+                    cancel_soon(task.cancel)
         except* ConnectionError:
             pass
         except* PeerError as group:

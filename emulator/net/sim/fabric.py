@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import itertools
 import os
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import Impairment, LinkFault, impairments, machine, machines
 from podwire.emulator.net.sim.datagram import SimDatagramTransport
 from podwire.emulator.net.sim.host import SimHost, current_host
 from podwire.emulator.net.sim.server import SimServer
 from podwire.emulator.net.sim.stream import SimStreamTransport, connect_pair
+from podwire.emulator.net.stack.devices.impairment import ImpairedLink, traverse
+from podwire.emulator.net.stack.packet import Drop
 
 if TYPE_CHECKING:
     import random
@@ -40,6 +44,16 @@ class LinkQuality:
     loss: float = 0.0
     duplicate: float = 0.0
     reorder: float = 0.0
+
+    def impairment(self) -> Impairment:
+        """Return the same in the terms of faults, whose jitter is symmetric."""
+        return Impairment(
+            loss=self.loss * 100,
+            delay_s=self.latency_s + self.jitter_s / 2,
+            jitter_s=self.jitter_s / 2,
+            duplicate=self.duplicate * 100,
+            reorder=self.reorder * 100,
+        )
 
 
 @dataclass(slots=True)
@@ -68,7 +82,8 @@ class Fabric:
         self._hosts: dict[str, SimHost] = {}
         self._by_address: dict[str, SimHost] = {}
         self._quality: dict[tuple[str, str], LinkQuality] = {}
-        self._cuts: dict[frozenset[str], None] = {}
+        self._partitions: list[LinkFault] = []
+        self._faults: tuple[LinkFault, ...] = ()
         self._servers: dict[tuple[str, int], SimServer] = {}
         self._datagram: dict[tuple[str, int], SimDatagramTransport] = {}
         self._streams: dict[SimStreamTransport, None] = {}
@@ -110,26 +125,39 @@ class Fabric:
 
     def partition(self, ones: Iterable[SimHost], others: Iterable[SimHost]) -> None:
         """Cut every link between two groups: streams hold their bytes, datagrams are lost."""
-        others = tuple(others)
-        for one in ones:
-            for other in others:
-                self._cuts[frozenset((one.name, other.name))] = None
-                self.trace.record("partition", one.name, other.name)
+        near, far = ([host.name for host in side] for side in (ones, others))
+        if far:
+            self._partitions.append(LinkFault(machines(*near), machines(*far)))
+        for one, other in itertools.product(near, far):
+            self.trace.record("partition", one, other)
 
     def heal(self) -> None:
-        """Restore every link; streams send the bytes they held."""
-        self._cuts.clear()
+        """End all partitions; streams send the bytes they held."""
+        self._partitions.clear()
         self.trace.record("heal")
+        self.set_faults(self._faults)
+
+    def set_faults(self, faults: tuple[LinkFault, ...]) -> None:
+        """Replace the faults that stand for hosts that hang or are slow; ``heal`` leaves them."""
+        self._faults = faults
         for stream in list(self._streams):
             stream.kick()
 
+    def _impairments(self, source: SimHost, destination: SimHost) -> tuple[Impairment, ...]:
+        if source is destination or not (self._partitions or self._faults):
+            return ()
+        faults = (*self._partitions, *self._faults)
+        return impairments(faults, machine(source.name), machine(destination.name))
+
+    def latency_s(self, source: SimHost, destination: SimHost) -> float:
+        """Return the one-way latency of a stream."""
+        added_s = sum(each.delay_s for each in self._impairments(source, destination))
+        return self.quality(source, destination).latency_s + added_s
+
     def is_reachable(self, source: SimHost, destination: SimHost) -> bool:
-        """True if a packet sent now would arrive."""
-        if not (source.is_up and destination.is_up):
-            return False
-        return source is destination or (
-            frozenset((source.name, destination.name)) not in self._cuts
-        )
+        """Return whether a packet that is sent now can arrive."""
+        is_up = source.is_up and destination.is_up
+        return is_up and all(each.loss < 100 for each in self._impairments(source, destination))
 
     def cut(self, host: SimHost) -> None:
         """Power a machine off: its sockets are gone, and its peers get no packet."""
@@ -208,7 +236,7 @@ class Fabric:
             raise OSError(errno.EHOSTUNREACH, f"Connect call failed ('{address}', {port})")
         for wait_s in SYN_WAITS_S:
             if self.is_reachable(here, there):
-                latency_s = self.quality(here, there).latency_s
+                latency_s = self.latency_s(here, there)
                 await asyncio.sleep(latency_s)
                 if self.is_reachable(here, there):
                     return await self._handshake(factory, here, there, local, address, port)
@@ -227,7 +255,7 @@ class Fabric:
         server = self._servers.get((address, port))
         verdict = "accept" if server is not None else "refuse"
         self.trace.record("connect", here.name, there.name, port, verdict)
-        back_s = self.quality(there, here).latency_s
+        back_s = self.latency_s(there, here)
         if server is None:
             await asyncio.sleep(back_s)
             raise ConnectionRefusedError(
@@ -327,19 +355,11 @@ class Fabric:
         if there is None or not self.is_reachable(source, there):
             self.trace.record(kind, source.name, destination_ip, size, "unreachable")
             return
-        quality, rng = self.quality(source, there), self.rng
-        copies = 1
-        if quality.loss and rng.random() < quality.loss:
-            copies = 0
-        elif quality.duplicate and rng.random() < quality.duplicate:
-            copies = 2
-        self.trace.record(kind, source.name, there.name, size, copies)
-        for _ in range(copies):
-            delay_s = quality.latency_s
-            if quality.jitter_s:
-                delay_s += rng.random() * quality.jitter_s
-            if quality.reorder and rng.random() < quality.reorder:
-                delay_s += quality.latency_s + quality.jitter_s
+        path = (*self._impairments(source, there), self.quality(source, there).impairment())
+        arriving = traverse([ImpairedLink(each, self.rng) for each in path], b"", 0.0, size)
+        copies = [] if isinstance(arriving, Drop) else arriving
+        self.trace.record(kind, source.name, there.name, size, len(copies))
+        for delay_s, _ in copies:
             self.loop.call_later(
                 delay_s, self._arrive, there, deliver, context=there.context.copy()
             )

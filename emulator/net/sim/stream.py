@@ -148,7 +148,7 @@ class SimStreamTransport(asyncio.Transport):
 
     def _push(self, payload: bytes) -> None:
         now = self._fabric.loop.time()
-        latency_s = self._fabric.quality(self.host, self._peer.host).latency_s
+        latency_s = self._fabric.latency_s(self.host, self._peer.host)
         self._outgoing.append((now + latency_s, payload))
         self._outgoing_bytes += len(payload)
         if self._outgoing_bytes > self._high and not self._writer_paused:

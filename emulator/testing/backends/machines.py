@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.testing.observed import CapturedPacket, Completed
@@ -88,13 +89,5 @@ class Machines(ABC):
         """Follow a probe."""
 
     @abstractmethod
-    def bad_link(
-        self, api: RestClient, near: str, far: str | None, one_way: bool, **impairment: Any
-    ) -> AbstractAsyncContextManager[None]:
-        """A link that is bad, or cut, for a while."""
-
-    @abstractmethod
-    def failing(
-        self, api: RestClient, name: str, fault: str, delay_s: float = 0
-    ) -> AbstractAsyncContextManager[None]:
-        """A machine or program that crashed, hangs, is slow or has no power for a while."""
+    async def injector(self, api: RestClient) -> Injector:
+        """Return the fault injector, for the cluster as it is now."""

@@ -10,12 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.ending import begin_to_stop, stop
-from podwire.emulator.cluster.client.failing import failing
-from podwire.emulator.cluster.client.links import (
-    change_cuts,
-    impair_link,
-    without_cut,
-)
+from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.client.tracing import trace
 from podwire.emulator.cluster.state.directory import ClusterDirectory
@@ -42,6 +37,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
 
     from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.testing.backends.warm import Running
     from podwire.emulator.testing.observed import CapturedPacket, Completed
 
@@ -252,22 +248,6 @@ class Processes(Machines):
         status = await fetch_status(self._name)
         return await trace(status, source, target, namespace=namespace, udp=udp)
 
-    @contextlib.asynccontextmanager
-    async def bad_link(
-        self, api: RestClient, near: str, far: str | None, one_way: bool, **impairment: Any
-    ) -> AsyncGenerator[None]:
-        """See ``Machines``: ``podwire cut`` or ``impair``, then ``heal``."""
-        status = await fetch_status(self._name)
-        made = await impair_link(status, near, far, one_way=one_way, replaces=False, **impairment)
-        try:
-            yield
-        finally:
-            await change_cuts(status, lambda cuts: without_cut(cuts, made))
-
-    @contextlib.asynccontextmanager
-    async def failing(
-        self, api: RestClient, name: str, fault: str, delay_s: float = 0
-    ) -> AsyncGenerator[None]:
-        """See ``Machines``: ``podwire crash`` or another of these verbs, then ``heal``."""
-        async with failing(await fetch_status(self._name), name, fault, delay_s):
-            yield
+    async def injector(self, api: RestClient) -> Injector:
+        """See ``Machines``."""
+        return injector_of(await fetch_status(self._name))

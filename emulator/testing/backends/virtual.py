@@ -4,29 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 import shutil
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
-from podwire.agents.node.core.cuts import Cut, format_cuts
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.failing import check_delay, check_names, plan_program_faults
-from podwire.emulator.cluster.client.links import plan_cut, without_cut
 from podwire.emulator.cluster.client.tracing import (
     DEFAULT_TIMEOUT_S,
     find_ends,
     follow,
     pod_names,
-    program_faults,
 )
-from podwire.emulator.cluster.state.directory import CUTS
-from podwire.emulator.cluster.virtual.cluster import VirtualCluster, until_ready
+from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
-from podwire.emulator.net.sim.fabric import LinkQuality
+from podwire.emulator.net.faults import SLOW
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
 from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
@@ -43,6 +37,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.worker import PodWorker
     from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.virtual.hosts import NodeHost
     from podwire.emulator.kube.client.rest import RestClient
@@ -62,10 +57,7 @@ class Simulated(Machines):
         check_supported(spec)
         self._spec = spec
         self._cluster: VirtualCluster | None = None
-        self._cuts: tuple[Cut, ...] = ()
         self._folder: Path | None = None
-        # Servers that are slow, with their delay, or silent: 0.
-        self._late: dict[str, float] = {}
 
     async def start(self) -> None:
         """See ``Machines``."""
@@ -216,98 +208,21 @@ class Simulated(Machines):
         """See ``Machines``."""
         status, nodes = self._status(), self._known().nodes
         ends = await find_ends(api, status, source, target, namespace, udp)
-        silent = {node.name: f"{node.name} is down" for node in nodes if not node.host.is_up}
+        failed = self._known().failed.active
+        silent = {name: each.with_remedy() for name, each in failed.items() if each.kind != SLOW}
         names = await pod_names(api)
-        cuts, timeout_s = self._cuts, DEFAULT_TIMEOUT_S
+        faults, timeout_s = self._known().injector(api).faults(), DEFAULT_TIMEOUT_S
         async with contextlib.AsyncExitStack() as stack:
             controls = {
                 node.name: await stack.enter_async_context(self._control(node))
                 for node in nodes
-                if node.host.is_up
+                if node.name not in silent
             }
-            traced = await follow(api, status, ends, names, controls, silent, cuts, udp, timeout_s)
-        return traced._replace(faults=tuple(program_faults(cuts)))
+            return await follow(api, status, ends, names, controls, silent, faults, udp, timeout_s)
 
-    @contextlib.asynccontextmanager
-    async def bad_link(
-        self, api: RestClient, near: str, far: str | None, one_way: bool, **impairment: Any
-    ) -> AsyncGenerator[None]:
+    async def injector(self, api: RestClient) -> Injector:
         """See ``Machines``."""
-
-        async def list_pods() -> Any:
-            return (await api.list(PODS)).items
-
-        made = await plan_cut(self._status(), list_pods, near, far, one_way=one_way, **impairment)
-        self._apply((*self._cuts, made))
-        try:
-            yield
-        finally:
-            self._apply(without_cut(self._cuts, made))
-
-    def _apply(self, cuts: tuple[Cut, ...]) -> None:
-        """Store the faults, and let the nodes apply them."""
-        self._cuts = cuts
-        cluster = self._known()
-        (cluster.plan.directory / CUTS).write_text(format_cuts(cuts))
-        for node in cluster.nodes:
-            if node.host.is_up:
-                node.node.uplink.links.read()
-
-    @contextlib.asynccontextmanager
-    async def failing(
-        self, api: RestClient, name: str, fault: str, delay_s: float = 0
-    ) -> AsyncGenerator[None]:
-        """See ``Machines``.
-
-        What hangs or is slow goes on, but its packets get lost or come late: others see no
-        difference.
-        """
-
-        async def list_pods() -> Any:
-            return (await api.list(PODS)).items
-
-        check_delay(fault, delay_s)
-        check_names(self._status(), [name], fault)
-        cuts = await plan_program_faults(self._status(), list_pods, name, fault, delay_s)
-        is_server = name in self._known().servers
-        if not cuts and not is_server and fault in ("crash", "poweroff"):
-            node = self._node(name)
-            await (node.kill() if fault == "crash" else node.crash())
-            try:
-                yield
-            finally:
-                node.start()
-                await until_ready(self._known().world, [node])
-            return
-        if is_server and fault == "crash":
-            raise UsageError(f"{name} cannot crash in virtual time: use hang")
-        cuts = cuts or (Cut((name,), loss=0 if delay_s else 100, delay_s=delay_s),)
-        self._apply((*self._cuts, *cuts))
-        if is_server:
-            self._late[name] = delay_s
-            self._delay_servers()
-        try:
-            yield
-        finally:
-            if is_server:
-                del self._late[name]
-                self._delay_servers()
-            self._apply(functools.reduce(without_cut, cuts, self._cuts))
-
-    def _delay_servers(self) -> None:
-        """Let requests that are no packets of nodes come late, or never."""
-        cluster = self._known()
-        fabric = cluster.world.fabric
-        fabric.heal()
-        here = fabric.find(fabric.resolve_here())
-        for name in cluster.servers:
-            server, delay_s = fabric.find(name), self._late.get(name)
-            others = [fabric.find(each) for each in cluster.servers if each != name]
-            for other in (here, *others):
-                if delay_s == 0:
-                    fabric.partition([server], [other])
-                late = max(delay_s or 0, self._late.get(other.name, 0))
-                fabric.set_quality(server, other, LinkQuality(late) if late else LinkQuality())
+        return self._known().injector(api)
 
 
 def _worker(node: NodeHost, namespace: str, pod: str) -> PodWorker | None:

@@ -8,10 +8,19 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from podwire.agents.node.core.cuts import KUBE_PROXY, Cut
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle import health, nodes
+from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.net.faults import (
+    CRASH,
+    KUBE_PROXY,
+    Fault,
+    Impairment,
+    LinkFault,
+    ProcessFault,
+    machines,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -61,24 +70,23 @@ def status_of(directory: Path, *entries: dict[str, Any]) -> dict[str, Any]:
     ("fault", "cut", "is_unreachable"),
     [
         ("hang", None, True),
-        ("", Cut(("a",)), True),
-        ("", Cut(("controlplane",), ("a",), one_way=True), True),
-        ("", Cut(("a",), ("b",)), False),
-        ("", Cut(("a",), loss=10), False),
-        ("", Cut(("a",), program=KUBE_PROXY), False),
-        ("crash", Cut(("a",)), False),
+        ("", LinkFault(machines("a")), True),
+        ("", LinkFault(machines("controlplane"), machines("a"), one_way=True), True),
+        ("", LinkFault(machines("a"), machines("b")), False),
+        ("", LinkFault(machines("a"), (), Impairment(loss=10)), False),
+        ("", ProcessFault(CRASH, "a", KUBE_PROXY), False),
+        ("crash", LinkFault(machines("a")), False),
         ("poweroff", None, False),
     ],
 )
 def test_only_a_hung_or_partitioned_node_blocks_a_drain(
     tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
     fault: str,
-    cut: Cut | None,
+    cut: Fault | None,
     *,
     is_unreachable: bool,
 ) -> None:
-    monkeypatch.setattr(nodes, "read_cuts", lambda _: (cut,) if cut else ())
+    FileStore(tmp_path).change(lambda _: (cut,) if cut else ())
     status = status_of(tmp_path, node("a", fault), node("b"))
     assert bool(nodes._why_unreachable(status, "a")) == is_unreachable
     assert nodes._is_dead(status, "a") == (fault in ("crash", "poweroff"))

@@ -7,9 +7,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.node.core.cuts import Cut, impairment_between, pod_faults
-from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.faults import Impairment
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.faults import (
+    POD,
+    Impairment,
+    LinkFault,
+    Target,
+    impairments,
+    machine,
+    machines,
+)
 from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedLink
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
@@ -23,7 +30,10 @@ if TYPE_CHECKING:
 
 A, B, C = "10.2.1.2", "10.2.2.2", "10.2.2.3"
 SERVICE = "10.3.0.9"
-PODS = (("default/a", A), ("default/b", B), ("default/c", C))
+PODS = {
+    parse_ip(ip): frozenset([Target(POD, name, "default")])
+    for name, ip in zip("abc", (A, B, C), strict=True)
+}
 
 
 class Pods:
@@ -35,9 +45,12 @@ class Pods:
         rule = f"-A PREROUTING -d {SERVICE} -j DNAT --to-destination {B}"
         self.segment.kernels[0].root.netfilter.restore(f"*nat\n{rule}\nCOMMIT\n")
 
-    def fail(self, *cuts: Cut) -> None:
+    def fail(self, *faults: LinkFault) -> None:
+        hosts = {self.segment.node_ip(number): machine(f"node-{number}") for number in range(2)}
         for kernel in self.segment.kernels:
-            kernel.pod_impairments = PodImpairments(kernel, pod_faults(cuts)) if cuts else None
+            kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
+            if faults:
+                kernel.pod_impairments.set_endpoints(PODS, hosts)
             kernel.invalidate_flows()
 
     def reaches(self, ns: NetNs, address: str) -> bool:
@@ -61,9 +74,9 @@ def pods() -> Pods:
     return Pods()
 
 
-def cut(*names: str, **fields: float) -> Cut:
-    near, *far = (f"default/{name}" for name in names)
-    return Cut((near,), tuple(far), pods=PODS, **fields)  # type: ignore[arg-type]
+def cut(*names: str, one_way: bool = False, **fields: float) -> LinkFault:
+    near, *far = (Target(POD, name, "default") for name in names)
+    return LinkFault((near,), tuple(far), Impairment(**{"loss": 100, **fields}), one_way)
 
 
 def test_a_cut_between_two_pods_breaks_their_services_too(pods: Pods) -> None:
@@ -108,7 +121,7 @@ def test_packets_come_late_once_in_each_direction(pods: Pods) -> None:
     assert pods.round_trip(pods.a, C) < 0.002
 
 
-def test_tcp_carries_all_bytes_over_a_confused_link(pods: Pods) -> None:
+def test_tcp_carries_all_bytes_over_a_link_that_reorders_and_duplicates(pods: Pods) -> None:
     pods.fail(
         cut("a", "b", loss=3, delay_s=0.01, jitter_s=0.005, duplicate=5, reorder=10, corrupt=3)
     )
@@ -139,16 +152,77 @@ def test_a_fault_of_one_port_leaves_others_alone(pods: Pods) -> None:
     assert states == {80: "SYN_SENT", 81: "ESTABLISHED"}
 
 
-def test_a_link_between_nodes_can_be_slow(pods: Pods) -> None:
-    nodes = [pods.segment.node_ip(number) for number in range(2)]
-    slow = Cut(("one",), ("two",), loss=0, delay_s=0.05)
-    impairment = impairment_between([slow], "one", "two")
-    for kernel, other in zip(pods.segment.kernels, nodes[::-1], strict=True):
-        kernel.root.device("eth0").impairments = LinkImpairments(
-            {other: impairment}, None, random.Random(0)
-        )
-    assert 0.2 <= pods.round_trip(pods.a, B) < 0.21  # with ARP
-    assert 0.1 <= pods.round_trip(pods.a, B) < 0.11
+def test_all_faults_of_a_link_between_pods_have_their_effect(pods: Pods) -> None:
+    pods.fail(
+        cut("a", "b", port=80),
+        cut("a", "b", port=81),
+        cut("a", "b", loss=0, delay_s=0.1),
+        cut("b", loss=0, delay_s=0.02),
+    )
+    pods.round_trip(pods.a, B)  # resolves the neighbours
+    assert 0.24 <= pods.round_trip(pods.a, B) < 0.25
+    states = {}
+    for port in (80, 81, 82):
+        pods.b.sockets.tcp_listen(0, port, 1)
+        client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(B), port))
+        pods.segment.advance(0.5)
+        states[port] = client.state.name
+    assert states == {80: "SYN_SENT", 81: "SYN_SENT", 82: "ESTABLISHED"}
+
+
+def test_a_fault_between_a_pod_and_a_machine_applies_once_in_each_direction(pods: Pods) -> None:
+    own, other = (format_ip(pods.segment.node_ip(number)) for number in range(2))
+    pods.fail(LinkFault(cut("a").near, machines("node-0"), Impairment(delay_s=0.1)))
+    assert 0.2 <= pods.round_trip(pods.a, own) < 0.21
+    assert pods.round_trip(pods.a, other) < 0.002
+
+
+def impair_nodes(pods: Pods, *settings: Impairment) -> None:
+    faults = [LinkFault(machines("one"), machines("two"), each) for each in settings]
+    found = impairments(faults, machine("one"), machine("two"))
+    for kernel in pods.segment.kernels:
+        kernel.root.device("eth0").impairments = LinkImpairments(lambda _: found, random.Random(0))
+
+
+def test_the_delays_of_a_link_between_nodes_add_up_beside_a_loss(pods: Pods) -> None:
+    impair_nodes(pods, Impairment(delay_s=0.05), Impairment(loss=1e-9), Impairment(delay_s=0.01))
+    pods.round_trip(pods.a, B)  # resolves the neighbours
+    assert 0.12 <= pods.round_trip(pods.a, B) < 0.13
+
+
+def echoes(pods: Pods, size: int) -> bool:
+    """Return whether an IP packet of this size gets from a to b and back."""
+    socket = pods.a.sockets.ping_open()
+    socket.send(parse_ip(B), 1, bytes(size - 28))
+    pods.segment.advance(0.1)
+    reply = socket.receive()
+    socket.close()
+    assert reply is None or reply.icmp_type == ECHO_REPLY, "the drop must be silent"
+    return reply is not None
+
+
+def test_an_mtu_between_nodes_counts_the_vxlan_headers_also_of_cached_flows(pods: Pods) -> None:
+    assert all(echoes(pods, 1151) for _ in range(3))
+    impair_nodes(pods, Impairment(mtu=1200))
+    assert [echoes(pods, size) for size in (1150, 1150, 1151)] == [True, True, False]
+
+
+@pytest.mark.parametrize("between_nodes", [True, False])
+@pytest.mark.parametrize(("mtu", "arrives"), [(1500, True), (1200, False)])
+def test_an_mtu_applies_to_the_segments_of_gso_packets(
+    pods: Pods, mtu: int, *, arrives: bool, between_nodes: bool
+) -> None:
+    listener = pods.b.sockets.tcp_listen(0, 80, 1)
+    client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(B), 80))
+    pods.segment.advance(0.1)
+    server = listener.accept()
+    if between_nodes:
+        impair_nodes(pods, Impairment(mtu=mtu))
+    else:
+        pods.fail(cut("a", "b", loss=0, mtu=mtu))
+    client.send(bytes(10_000))
+    pods.segment.advance(1)
+    assert len(server.read()) == (10_000 if arrives else 0)
 
 
 def test_a_rate_spaces_packets_and_what_waits_is_limited() -> None:

@@ -17,7 +17,7 @@ def stream(*, reads: bool) -> tuple[int, int]:
     """The most that was read in one round trip, and the receiver's buffer in the end."""
     net = Segment()
     net.kernels[0].root.device("eth0").impairments = LinkImpairments(
-        {}, Impairment(delay_s=DELAY_S), random.Random(1)
+        lambda _: (Impairment(delay_s=DELAY_S),), random.Random(1)
     )
     listener = net.kernels[1].root.sockets.tcp_listen(0, 80)
     sender = net.kernels[0].root.sockets.tcp_connect(Endpoint(net.node_ip(1), 80))

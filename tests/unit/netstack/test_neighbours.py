@@ -170,8 +170,8 @@ def test_nobody_answers_arp_over_a_cut_wire(direction: str) -> None:
     assert net.ping(root, address).icmp_type == 0
     sender, receiver = (0, 1) if direction == "there" else (1, 0)
     nic = net.kernels[sender].root.device("eth0")
-    cut = {net.node_ip(receiver): Impairment(100, "node-0 ↔ node-1 is cut")}
-    nic.impairments = LinkImpairments(cut, None, random.Random(0))
+    cut = {net.node_ip(receiver): (Impairment(100, "node-0 ↔ node-1 is cut"),)}
+    nic.impairments = LinkImpairments(lambda ip: cut.get(ip, ()), random.Random(0))
     net.kernels[1].root.neigh_replace("eth0", net.node_ip(0), root.link("eth0").mac)
     root.neigh_del("eth0", other)
     answer = net.ping(root, address)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.node.core.cuts import KUBE_PROXY, Cut, format_cuts, heal, parse_cuts
 from podwire.agents.node.program_faults import ProgramFaults
+from podwire.emulator.net.faults import CRASH, KUBE_PROXY, ProcessFault
 from podwire.emulator.net.sim.world import simulate
 
 if TYPE_CHECKING:
@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.sim.world import World
 
-DOWN = Cut(("node-1",), program=KUBE_PROXY)
-SLOW = Cut(("node-1",), loss=0, delay_s=2, program=KUBE_PROXY)
+DOWN = ProcessFault(CRASH, "node-1", KUBE_PROXY)
+SLOW = ProcessFault("slow", "node-1", KUBE_PROXY, 2)
 
 
 class Program:
@@ -46,7 +46,7 @@ def test_a_program_runs_unless_it_is_down_or_slow() -> None:
         running = asyncio.create_task(faults.run(KUBE_PROXY, program, told.append))
         for at_s, cuts in ((1, [DOWN]), (2, []), (3, [SLOW]), (8, [])):
             await asyncio.sleep(at_s - asyncio.get_running_loop().time())
-            faults.apply([*cuts, Cut(("node-0",), program=KUBE_PROXY)])  # another node's
+            faults.apply([*cuts, ProcessFault(CRASH, "node-0", KUBE_PROXY)])  # another node's
         await asyncio.sleep(1)
         running.cancel()
         await asyncio.wait([running])
@@ -67,15 +67,3 @@ def test_an_error_of_the_program_is_told() -> None:
 
     with pytest.raises(LookupError, match="no rules"):
         simulate(story)
-
-
-def test_faults_of_programs_are_kept_and_healed_as_cuts_are() -> None:
-    link = Cut(("node-1",), ("node-0",))
-    cuts = parse_cuts(format_cuts([DOWN, link]))
-    assert [str(cut) for cut in cuts] == [
-        "node-1/kube-proxy is down",
-        "node-1 ↔ node-0 is cut",
-    ]
-    assert heal(cuts, ["kube-proxy"]) == heal(cuts, ["node-1/kube-proxy"]) == (link,)
-    assert heal(cuts, ["node-1"]) == ()
-    assert str(SLOW) == "node-1/kube-proxy syncs changes with a 2000 ms delay"

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.node.core.cuts import Cut
 from podwire.emulator.cluster.client.trace_causes import (
     addresses_of,
     cut_link,
@@ -16,6 +15,7 @@ from podwire.emulator.cluster.client.trace_causes import (
     service_cause,
     silent_machine,
 )
+from podwire.emulator.net.faults import LinkFault, machines
 
 SERVICE: dict[str, Any] = {
     "metadata": {"namespace": "default", "name": "idle"},
@@ -149,9 +149,9 @@ def test_a_question_by_arp_gets_lost_on_a_cut_link() -> None:
     steps = [{"node": "node-0", "detail": "10.44.0.1 dev weave INCOMPLETE: asking by ARP"}]
     owners = {"10.44.0.1": "node-1"}
     # The answer takes the other direction.
-    cut = Cut(("node-1",), ("node-0",), one_way=True)
+    cut = LinkFault(machines("node-1"), machines("node-0"), one_way=True)
     assert cut_link(steps, owners, [cut]) == "node-1 → node-0 is cut (podwire heal)"
-    assert cut_link(steps, owners, [Cut(("node-2",), ("node-0",))]) == ""
+    assert cut_link(steps, owners, [LinkFault(machines("node-2"), machines("node-0"))]) == ""
     assert cut_link(steps, {}, [cut]) == ""
     assert cut_link([{"node": "node-0", "detail": "eth0 transmits"}], owners, [cut]) == ""
 

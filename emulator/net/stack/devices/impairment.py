@@ -1,44 +1,53 @@
-"""What a bad link does to packets, in the terms of tc-netem(8)."""
+"""Applies impairments to packets: when each one arrives, and in which state."""
 
 from __future__ import annotations
 
+import heapq
 from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.wire.ipv4 import HEADER_LEN
 
 if TYPE_CHECKING:
     import random
+    from collections.abc import Iterable
 
     from podwire.emulator.net.faults import Impairment
 
-# Packets on their way over one link; netem's own default.  More are lost.
+# Packets in flight on one link; netem's default limit.  More are dropped.
 MAX_WAITING: Final = 1000
-# A bit flips behind the IPv4 header, so that the packet arrives and its checksum is wrong.
-_IPV4_HEADER: Final = 20
 
 
 class ImpairedLink:
-    """One link with an impairment: when each packet arrives, and how."""
+    """One impairment, with the state of its queue."""
 
     def __init__(self, impairment: Impairment, rng: random.Random) -> None:
         self.impairment = impairment
         self._rng = rng
-        # When the packet that was sent last has left, as the rate has it.
+        # When the rate limit lets the next packet start.
         self._free_at = 0.0
         self._arrivals: list[float] = []
 
-    def carry(self, packet: bytes, now: float) -> list[tuple[float, bytes]]:
-        """When the packet arrives; nothing if it gets lost, twice if it is duplicated."""
+    def carry(self, packet: bytes, now: float, overhead: int = 0) -> list[tuple[float, bytes]]:
+        """Return the arrivals of a packet: none if it is dropped, two if it is duplicated.
+
+        ``overhead`` is the difference between the IP packet on the link and ``packet``.
+        """
         link, chance = self.impairment, self._chance
-        if chance(link.loss):
+        size = len(packet) + overhead
+        if 0 < link.mtu < size or chance(link.loss):
             return []
         if chance(link.corrupt):
             packet = self._flip_a_bit(packet)
-        found = [(self._arrival(len(packet), now), packet)]
-        if chance(link.duplicate):
-            found.append((self._arrival(len(packet), now), packet))
-        self._arrivals = [at for at in self._arrivals if at > now]
-        room = MAX_WAITING - len(self._arrivals)
-        found = found[:room]
-        self._arrivals += [at for at, _ in found if at > now]
+        waiting = self._arrivals
+        while waiting and waiting[0] <= now:
+            heapq.heappop(waiting)
+        found = []
+        for _ in range(2 if chance(link.duplicate) else 1):
+            if len(waiting) < MAX_WAITING:
+                at = self._arrival(size, now)
+                heapq.heappush(waiting, at)
+                found.append((at, packet))
         return found
 
     def _chance(self, percent: float) -> bool:
@@ -57,8 +66,21 @@ class ImpairedLink:
         return sent_at + max(0.0, late)
 
     def _flip_a_bit(self, packet: bytes) -> bytes:
-        if len(packet) <= _IPV4_HEADER:
+        """Flip a bit behind the IPv4 header, so that the packet arrives with a wrong checksum."""
+        if len(packet) <= HEADER_LEN:
             return packet
         changed = bytearray(packet)
-        changed[self._rng.randrange(_IPV4_HEADER, len(packet))] ^= 1 << self._rng.randrange(8)
+        changed[self._rng.randrange(HEADER_LEN, len(packet))] ^= 1 << self._rng.randrange(8)
         return bytes(changed)
+
+
+def traverse(
+    links: Iterable[ImpairedLink], packet: bytes, now: float, overhead: int = 0
+) -> list[tuple[float, bytes]] | Drop:
+    """Pass a packet through several impairments; a Drop names the one that dropped it."""
+    arriving = [(now, packet)]
+    for link in links:
+        arriving = [each for at, data in arriving for each in link.carry(data, at, overhead)]
+        if not arriving:
+            return Drop(DropReason.LINK_BROKEN, link.impairment.reason)
+    return arriving

@@ -1,75 +1,90 @@
-"""The wire of a NIC: packets to or from some machines get lost on it, come late or changed."""
+"""Applies the impairments of the links between a NIC and other machines."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.devices.impairment import ImpairedLink
-from podwire.emulator.net.stack.packet import Drop, DropReason
+from podwire.emulator.net.stack.devices.impairment import ImpairedLink, traverse
+from podwire.emulator.net.stack.packet import Drop
 from podwire.emulator.net.wire import marked_frame
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Collection, Mapping
+    from collections.abc import Callable, Collection
 
     from podwire.emulator.net.faults import Impairment
     from podwire.emulator.net.stack.devices.underlay import Egress
 
+# The outer IPv4 and UDP headers, which the payload of a VXLAN datagram lacks.
+_VXLAN_OUTER: Final = 28
+
 
 class LinkImpairments:
-    """Treats packets by the address of the machine at the other end."""
+    """Treats packets according to the address of the machine at the other end."""
 
     def __init__(
         self,
-        links: Mapping[int, Impairment | None],
-        elsewhere: Impairment | None,
+        links: Callable[[int], tuple[Impairment, ...]],
         rng: random.Random,
         *,
         gateway: Collection[int] = (),
         incoming: bool = False,
-        answers: Mapping[int, Impairment | None] | None = None,
+        answers: Callable[[int], tuple[Impairment, ...]] | None = None,
     ) -> None:
-        """``links`` has all machines by address; ``elsewhere`` is for packets of no machine.
+        """``links`` returns the impairments for an address, ``answers`` those of the way back.
 
-        ``answers`` has the links back, which ARP's replies take.
-        Packets to a neighbour with an address of ``gateway`` are for the machine in their header.
-        ``incoming``: the wire brings packets, and their header says from where.
+        A packet to a neighbour with an address in ``gateway`` is for the machine in its header.
+        With ``incoming`` the device receives the packets, and their source address counts.
         """
-        # The links to the machines of one impairment are one: they share its rate.
-        made = {each: ImpairedLink(each, rng) for each in {*links.values(), elsewhere} if each}
-        self._links = {ip: each and made[each] for ip, each in links.items()}
-        self._elsewhere = elsewhere and made[elsewhere]
+        self._impairments = links
+        self._answers = answers
+        # All links with the same impairment share its rate.
+        self._links: dict[Impairment, ImpairedLink] = {}
         self._gateway = frozenset(gateway)
         self._incoming = incoming
-        # What ARP passes on its way to a machine, and back.
-        self._ways = (links, answers or {})
-        self._way_elsewhere = elsewhere
+        self._rng = rng
 
-    def _on_arps_way(self, ip: int) -> list[Impairment]:
-        found = [way.get(ip, self._way_elsewhere) for way in self._ways]
-        # ARP has no ports.
-        return [each for each in found if each is not None and not each.port]
+    def affects(self, ip: int) -> bool:
+        """Return whether packets to a neighbour may be impaired."""
+        return ip in self._gateway or bool(self._impairments(ip))
+
+    def _link(self, impairment: Impairment) -> ImpairedLink:
+        link = self._links.get(impairment)
+        if link is None:
+            link = self._links[impairment] = ImpairedLink(impairment, self._rng)
+        return link
 
     def broken(self, ip: int) -> str:
-        """Why a neighbour cannot answer ARP, or ""."""
-        return next((each.reason for each in self._on_arps_way(ip) if each.loss == 100), "")
+        """Return why a neighbour cannot answer ARP, or ""."""
+        both = self._impairments(ip) + (() if self._answers is None else self._answers(ip))
+        return next((each.reason for each in both if each.loss == 100), "")
 
     def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:
-        """When the datagrams of a batch arrive, or a Drop if none does."""
-        link = self._links.get(self._machine(item), self._elsewhere)
-        if link is None:
+        """Return when the datagrams of a batch arrive, or a Drop if none does."""
+        links = [self._link(each) for each in self._impairments(self._machine(item))]
+        if not links:
             return [(now, item)]
         payload, size = item.payload, item.segment_size or len(item.payload)
+        overhead = 0
+        if item.kind == "vxlan":
+            overhead = _VXLAN_OUTER
+        elif payload.startswith(marked_frame.MARK):
+            overhead = -marked_frame.OVERHEAD
+        drop: Drop | None = None
         # All datagrams of a batch but the last have the same size.
         batches: list[tuple[float, list[bytes]]] = []
         for begin in range(0, len(payload), size):
-            for at, data in link.carry(payload[begin : begin + size], now):
+            arriving = traverse(links, payload[begin : begin + size], now, overhead)
+            if isinstance(arriving, Drop):
+                drop = arriving
+                continue
+            for at, data in arriving:
                 if batches and batches[-1][0] == at and len(batches[-1][1][-1]) == size:
                     batches[-1][1].append(data)
                 else:
                     batches.append((at, [data]))
-        if not batches:
-            return Drop(DropReason.LINK_BROKEN, link.impairment.reason)
+        if drop is not None and not batches:
+            return drop
         return [(at, item._replace(payload=b"".join(batch))) for at, batch in batches]
 
     def _machine(self, item: Egress) -> int:

@@ -176,7 +176,8 @@ class Underlay(Device):
 
     def push_gso(self, item: GsoPacket, skb: Skb | None = None) -> Drop | None:
         """Queue a GSO packet, or its segments."""
-        if self.impairments is None and item.is_plain() and self.takes_gso(item.dst_ip):
+        is_clear = self.impairments is None or not self.impairments.affects(item.dst_ip)
+        if is_clear and item.is_plain() and self.takes_gso(item.dst_ip):
             return self._queue(item)
         return self.push(item.segmented(), skb)
 

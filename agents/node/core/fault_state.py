@@ -1,0 +1,146 @@
+"""A process's knowledge of the cluster's faults, and of the addresses that their targets have.
+
+Only a node knows without delay which of its pods match a target, so each node publishes a
+``Report``.  A message of the control method ``set_faults`` carries the list of faults, reports, or
+both.  Each part has a version, because messages can overtake each other.
+"""
+
+from __future__ import annotations
+
+import functools
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.kube.apimachinery import labels
+from podwire.emulator.net.faults import (
+    MACHINE,
+    POD,
+    SELECTOR,
+    SERVICE,
+    Target,
+    from_json,
+    pod_links,
+    to_json,
+)
+from podwire.emulator.net.topology import ActiveFault
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from podwire.emulator.net.faults import Fault
+
+MAX_PARSED_SELECTORS: Final = 256
+_parse_selector = functools.lru_cache(MAX_PARSED_SELECTORS)(labels.parse)
+
+
+def matches(
+    target: Target,
+    pod: Mapping[str, Any],
+    selector_of: Callable[[Target], Mapping[str, str] | None],
+) -> bool:
+    """Return whether a pod belongs to a target; ``selector_of`` returns a Service's selector."""
+    meta = pod["metadata"]
+    if target.kind == MACHINE or meta.get("namespace") != target.namespace:
+        return False
+    pod_labels = meta.get("labels") or {}
+    if target.kind == POD:
+        return bool(meta.get("name") == target.name)
+    if target.kind == SELECTOR:
+        return _parse_selector(target.name).matches(pod_labels)
+    if target.kind == SERVICE:
+        selector = selector_of(target) or {}
+        return bool(selector) and selector.items() <= pod_labels.items()
+    for owner in meta.get("ownerReferences") or ():
+        kind, name = owner["kind"].lower(), owner["name"]
+        # A Deployment names its ReplicaSets NAME-HASH.
+        if target.kind == "deployment" and kind == "replicaset":
+            if "pod-template-hash" in pod_labels and name.rpartition("-")[0] == target.name:
+                return True
+        elif (kind, name) == (target.kind, target.name):
+            return True
+    return False
+
+
+class Member(NamedTuple):
+    """An address and the targets that it matches; ``pod`` is "" for a machine's own address."""
+
+    address: str
+    pod: str
+    targets: tuple[Target, ...]
+
+
+class Report(NamedTuple):
+    """A machine's members, and its entry in the topology if it has joined a cluster with zones.
+
+    ``version`` is a time, so the newer report also wins if two machines claim one address.
+    """
+
+    name: str
+    version: float = 0.0
+    members: tuple[Member, ...] = ()
+    machine: dict[str, Any] | None = None
+
+    def to_json(self) -> dict[str, Any]:
+        members = [
+            [address, pod, [[each.kind, each.name, each.namespace] for each in targets]]
+            for address, pod, targets in self.members
+        ]
+        return {**self._asdict(), "members": members}
+
+    @classmethod
+    def from_json(cls, value: Mapping[str, Any]) -> Report:
+        members = tuple(
+            Member(address, pod, tuple(Target(*each) for each in targets))
+            for address, pod, targets in value["members"]
+        )
+        return cls(value["name"], value["version"], members, value["machine"])
+
+
+def faults_message(version: float, faults: Iterable[Fault]) -> dict[str, Any]:
+    """Return the message that replaces the list of faults."""
+    return {"version": version, "faults": [*map(to_json, faults)]}
+
+
+class FaultState:
+    """The newest list of faults, and the newest report of each machine."""
+
+    def __init__(self) -> None:
+        self._version = float("-inf")
+        self.faults: tuple[Fault, ...] = ()
+        self.reports: dict[str, Report] = {}
+
+    def merge(self, message: Mapping[str, Any]) -> None:
+        """Take what is new in a message; raises UsageError."""
+        if "faults" in message and message["version"] >= self._version:
+            self._version, self.faults = message["version"], from_json(message["faults"])
+            if not pod_links(self.faults):
+                self.reports = {
+                    name: each._replace(members=())
+                    for name, each in self.reports.items()
+                    if each.machine
+                }
+        for report in map(Report.from_json, message.get("reports", ())):
+            known = self.reports.get(report.name)
+            if known is None or report.version >= known.version:
+                self.reports[report.name] = report
+
+    def members(self) -> dict[str, Member]:
+        """Return the members of all machines, by address."""
+        reports = sorted(self.reports.values(), key=lambda report: report.version)
+        return {member.address: member for report in reports for member in report.members}
+
+    @property
+    def active(self) -> tuple[ActiveFault, ...]:
+        """The faults, each with the pods that it affects."""
+        members = sorted(self.members().values(), key=lambda member: member.pod)
+        found = []
+        for fault in self.faults:
+            targets = [each for link in pod_links([fault]) for each in link.targets]
+            pods = dict.fromkeys(
+                (member.pod, member.address)
+                for target in targets
+                if target.kind != MACHINE
+                for member in members
+                if target in member.targets
+            )
+            found.append(ActiveFault(fault, tuple(pods)))
+        return tuple(found)

@@ -1,0 +1,80 @@
+"""Where a cluster keeps its faults, and how their changes reach its processes."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from podwire.agents.node.core.fault_state import faults_message
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.faults import pod_links
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Sequence
+
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.net.faults import Fault
+
+    Faults = tuple[Fault, ...]
+
+# A running node responds in milliseconds.
+RESPONSE_TIMEOUT_S: Final = 3.0
+SEND_TIMEOUT_S: Final = 0.1
+
+
+class FaultStore(Protocol):
+    """The faults of links and programs; a node that starts gets them from here."""
+
+    @property
+    def connector(self) -> Connector:
+        """The transport for ``receivers``."""
+
+    def receivers(self) -> Sequence[str]:
+        """Return the control addresses that serve ``set_faults``."""
+
+    def read(self) -> tuple[float, Faults]:
+        """Return a version, which never decreases, and the faults; raises PodwireError."""
+
+    def change(self, change: Callable[[Faults], Faults]) -> None:
+        """Replace the faults atomically; raises PodwireError."""
+
+
+async def broadcast(
+    store: FaultStore, message: dict[str, Any], *, skip: str = "", silent: Collection[str] = ()
+) -> list[Any]:
+    """Send a message to all receivers but ``skip``, and return the reports that arrive in time.
+
+    A suspended process gets the message when it resumes; no response is expected from the addresses
+    in ``silent``.  Raises UsageError if a receiver rejects the message.
+    """
+
+    async def send(address: str) -> list[Any]:
+        is_connected = False
+        try:
+            async with (
+                asyncio.timeout(SEND_TIMEOUT_S if address in silent else RESPONSE_TIMEOUT_S),
+                NodeClient(address, store.connector) as client,
+            ):
+                is_connected = True
+                return await client.set_faults(message)
+        except UsageError as error:
+            if is_connected:
+                raise UsageError(
+                    f"{address} rejects the faults: {error}; restart a cluster that an earlier "
+                    "release has started"
+                ) from None
+        except (PodwireError, OSError):
+            pass
+        return []
+
+    responses = await asyncio.gather(*(send(each) for each in store.receivers() if each != skip))
+    return [report for reports in responses for report in reports]
+
+
+async def distribute(store: FaultStore, silent: Collection[str] = ()) -> None:
+    """Send the stored faults to all receivers, and then each node's matching pods."""
+    version, faults = store.read()
+    reports = await broadcast(store, faults_message(version, faults), silent=silent)
+    if pod_links(faults):
+        await broadcast(store, {"reports": reports}, silent=silent)

@@ -1,0 +1,192 @@
+"""Applies the cluster's faults to one node, and keeps those on pods attached to their targets.
+
+While a fault involves pods, the node reports its matching pods to all other nodes, and a new pod's
+containers start only when they have received the report.  Without such a fault nothing is sent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+import math
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
+from podwire.agents.node.fault_store import broadcast
+from podwire.agents.node.program_faults import ProgramFaults
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
+from podwire.emulator.net.faults import MACHINE, Target, machine, machine_links, pod_links
+from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
+from podwire.emulator.net.topology import Machine
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.links import Links
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.stack.kernel import Kernel
+
+
+class NodeFaults:
+    """The faults of one node's links, pods and programs."""
+
+    def __init__(self, config: NodeConfig, env: RoleEnv, kernel: Kernel, links: Links) -> None:
+        self._config = config
+        self._env = env
+        self._kernel = kernel
+        self._links = links
+        self.programs = ProgramFaults(config.name)
+        self._state = FaultState()
+        self._kubelet: Kubelet | None = None
+        # The running nodes do not know the zone of one that joins.
+        joins_zone = config.joins_later and bool(config.topology.links)
+        self._report = Report(config.name, machine=config.machine.to_json() if joins_zone else None)
+        self._joined: dict[str, dict[str, Any]] = {}
+        self._properties = config.topology.link_properties()
+        self._announcing: asyncio.Task[None] | None = None
+
+    def load(self) -> None:
+        """Apply the stored faults; the node calls this before its first packet."""
+        store = self._config.fault_store
+        try:
+            self._receive({} if store is None else faults_message(*store.read()))
+        except PodwireError as error:
+            self._env.log.error("cannot load the cluster's faults: %s", error)
+
+    async def join(self) -> None:
+        """Catch up with changes that came before the control socket was open."""
+        self.load()
+        if self._report.machine or self._kernel.pod_impairments is not None:
+            self._set_members(self._report.members)
+            await self._announce()
+
+    async def set_faults(self, call: Call) -> list[dict[str, Any]]:
+        """Apply a message (see ``core/fault_state.py``), and return this node's report."""
+        self._receive(call.param("message", dict))
+        return [self._report.to_json()] if self._report.version else []
+
+    async def read_cuts(self, call: Call) -> None:
+        """Apply the stored faults, for clients of earlier releases."""
+        await self.join()
+
+    def watch(self, kubelet: Kubelet) -> None:
+        """Follow the pods of this node, and the selectors of Services."""
+        self._kubelet = kubelet
+        kubelet.services.add_handler(lambda *_: self.pods_changed())
+
+    def pods_changed(self) -> None:
+        """Match the node's pods again, and report a change to the other nodes."""
+        if self._kernel.pod_impairments is None or not self._update_members():
+            return
+        if self._announcing is None or self._announcing.done():
+            self._announcing = asyncio.create_task(self._announce(), name="node.faults")
+
+    async def until_announced(self) -> None:
+        """Return when all nodes apply the faults of this node's current pods."""
+        self.pods_changed()
+        if self._announcing is not None and not self._announcing.done():
+            await asyncio.wait([self._announcing])
+
+    def close(self) -> None:
+        """Stop reporting."""
+        if self._announcing is not None:
+            self._announcing.cancel()
+
+    async def _announce(self) -> None:
+        store, own = self._config.fault_store, str(self._config.control_socket)
+        sent = None
+        while store is not None and sent is not self._report:
+            sent = self._report
+            try:
+                reports = await broadcast(store, {"reports": [sent.to_json()]}, skip=own)
+                self._receive({"reports": reports})
+            except PodwireError as error:
+                self._env.log.error("cannot report the pods with faults: %s", error)
+
+    def _receive(self, message: Mapping[str, Any]) -> None:
+        state, kernel = self._state, self._kernel
+        state.merge(message)
+        joined = {name: each.machine for name, each in state.reports.items() if each.machine}
+        if joined != self._joined:
+            self._joined, topology = joined, self._config.topology
+            added = {name: Machine.from_json(value) for name, value in joined.items()}
+            everyone = tuple({**topology.by_name, **added}.values())
+            self._properties = dataclasses.replace(topology, machines=everyone).link_properties()
+        self._links.apply(machine_links(state.faults), self._properties)
+        self.programs.apply(state.faults)
+        faults, applied = pod_links(state.faults), kernel.pod_impairments
+        if faults != (() if applied is None else applied.faults):
+            kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
+            kernel.invalidate_flows()
+            # The sender of the faults passes this report on.
+            self._set_members(tuple(self._members()))
+        self._set_endpoints()
+
+    def _update_members(self) -> bool:
+        members = tuple(self._members())
+        if members == self._report.members:
+            return False
+        self._set_members(members)
+        self._set_endpoints()
+        return True
+
+    def _set_members(self, members: tuple[Member, ...]) -> None:
+        version = max(self._env.clock.time(), math.nextafter(self._report.version, math.inf))
+        self._report = self._report._replace(version=version, members=members)
+        self._state.reports[self._config.name] = self._report
+
+    def _members(self) -> Iterator[Member]:
+        """Yield the addresses on this node that match a target; a node includes its pods."""
+        name, root = self._config.name, self._kernel.root
+        faults = pod_links(self._state.faults)
+        targets = dict.fromkeys(target for fault in faults for target in fault.targets)
+        own = tuple(target for target in targets if target == Target(MACHINE, name))
+        for address in root.addrs() if own else ():
+            # IPVS puts the addresses of all Services on a dummy device.
+            if not is_loopback(address.ip) and root.device(address.dev).kind != "dummy":
+                yield Member(format_ip(address.ip), "", own)
+        if self._kubelet is None or not faults:
+            return
+        # A node that has failed cannot withdraw an address that a pod here now has.
+        claimed = {
+            member.address
+            for report in self._state.reports.values()
+            if report.name != name
+            for member in report.members
+            if member.targets
+        }
+        for key, worker in self._kubelet.workers.items():
+            if worker.sandbox is not None and not worker.pod.host_network:
+                pod = worker.pod.obj
+                found = (*own, *(each for each in targets if matches(each, pod, self._selector_of)))
+                if found or worker.sandbox.ip in claimed:
+                    yield Member(worker.sandbox.ip, key, found)
+
+    def _service(self, key: str) -> Mapping[str, Any]:
+        found = None if self._kubelet is None else self._kubelet.services.lister.get_by_key(key)
+        return {} if found is None else dict(found["spec"])
+
+    def _selector_of(self, service: Target) -> Mapping[str, str] | None:
+        return self._service(f"{service.namespace}/{service.name}").get("selector")
+
+    def _set_endpoints(self) -> None:
+        applied = self._kernel.pod_impairments
+        if applied is None:
+            return
+        servers = self._config.topology.of_kind("server")
+        hosts: dict[int, frozenset[Target]] = {
+            server.ip: machine(server.name) for server in servers if server.interfaces
+        }
+        # The first packet to a Service passes the pod's veth before its address is translated.
+        api_ip = self._service("default/kubernetes").get("clusterIP")
+        for server in servers if api_ip else ():
+            if server.name == "controlplane":
+                hosts[parse_ip(str(api_ip))] = machine(server.runs_on or server.name)
+        pods: dict[int, frozenset[Target]] = {}
+        for address, member in self._state.members().items():
+            (pods if member.pod else hosts)[parse_ip(address)] = frozenset(member.targets)
+        applied.set_endpoints(pods, hosts)

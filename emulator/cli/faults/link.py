@@ -1,0 +1,59 @@
+"""What ``podwire cut``, ``impair`` and ``heal`` have in common."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status
+from podwire.emulator.cluster.client.faults import injector_of
+
+if TYPE_CHECKING:
+    import argparse
+
+    from podwire.emulator.net.faults import Impairment
+
+
+def add_namespace_option(parser: argparse.ArgumentParser) -> None:
+    """Add ``--namespace``."""
+    parser.add_argument(
+        "-n",
+        "--namespace",
+        default="default",
+        help="namespace of the names that do not start with NAMESPACE/ (default: default)",
+    )
+
+
+def add_sides(parser: argparse.ArgumentParser, effect: str) -> None:
+    """Add the arguments that select a link."""
+    add_name_option(parser)
+    add_namespace_option(parser)
+    parser.add_argument(
+        "--one-way",
+        action="store_true",
+        help=f"{effect} only packets from the first side to the second (default: both directions)",
+    )
+    parser.add_argument(
+        "machines",
+        metavar="NAME[,NAME…]",
+        help="one side of the link: nodes, 'controlplane' or 'etcd'; or pods, as POD, KIND/NAME "
+        "(such as deployment/web or service/web) or a label selector (such as app=web)",
+    )
+    parser.add_argument(
+        "others",
+        metavar="NAME[,NAME…]",
+        nargs="?",
+        help="the other side of the link (default: everything else)",
+    )
+
+
+async def inject(args: argparse.Namespace, impairment: Impairment) -> int:
+    """Impair the link that the arguments select, replacing its earlier fault."""
+    injector = injector_of(await fetch_status(args))
+    fault = await injector.plan_link(
+        args.machines, args.others, impairment, one_way=args.one_way, namespace=args.namespace
+    )
+    for old in await injector.add([fault], replace=True):
+        print(f"podwire: replaced the earlier fault: {old}", file=sys.stderr)
+    print(f"{fault}; 'podwire heal' restores the link")
+    return 0

@@ -1,0 +1,313 @@
+"""The one code path that validates, adds and heals faults."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from podwire.agents.node.core.fault_state import FaultState, faults_message
+from podwire.agents.node.fault_store import broadcast, distribute
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.faults.targets import Resolver, available, readings, split_names
+from podwire.emulator.net.faults import (
+    DNS,
+    DNS_PODS,
+    KUBE_PROXY,
+    MACHINE,
+    POD,
+    POWEROFF,
+    SLOW,
+    LinkFault,
+    ProcessFault,
+    Target,
+    machine_faults,
+    pod_links,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping, Sequence
+
+    from podwire.agents.node.fault_store import Faults, FaultStore
+    from podwire.emulator.cluster.faults.targets import ListObjects
+    from podwire.emulator.net.faults import Fault, Impairment
+    from podwire.emulator.net.topology import ActiveFault
+
+SERVERS: Final = ("controlplane", "etcd")
+PERCENTAGES: Final = ("loss", "duplicate", "reorder", "corrupt")
+# The smallest MTU that IPv4 allows, and the size of its largest packet.
+MIN_MTU: Final = 68
+MAX_MTU: Final = 65535
+MAX_PORT: Final = 65535
+# Longer than any client waits.
+MAX_DELAY_S: Final = 60.0
+# A node starts within a second or two; many nodes on a busy host take longer.
+START_TIMEOUT_S: Final = 60.0
+
+
+class ProcessControl(Protocol):
+    """The only step that depends on the run mode: stopping and restoring a machine."""
+
+    async def fail(self, fault: ProcessFault) -> None:
+        """Inject a machine's fault; raises UsageError if it already has one."""
+
+    async def heal(self, names: Sequence[str]) -> None:
+        """End the faults of machines, and wait until they are ready or lack a failed server."""
+
+
+def check_impairment(impairment: Impairment, prefix: str = "") -> None:
+    """Raise UsageError unless the settings are valid; ``prefix`` precedes their names."""
+    settings = impairment._asdict()
+    del settings["reason"]
+    for field, value in settings.items():
+        name = prefix + field.removesuffix("_s")
+        whole = field in ("port", "mtu")
+        if isinstance(value, bool) or not isinstance(value, int if whole else int | float):
+            raise UsageError(
+                f"{name} must be {'an integer' if whole else 'a number'}, got {value!r}"
+            )
+        if field in PERCENTAGES and not 0 <= value <= 100:
+            raise UsageError(f"{name} must be between 0 and 100 percent, got {value:g}")
+        if field == "port" and not 0 <= value <= MAX_PORT:
+            raise UsageError(f"{name} must be between 1 and {MAX_PORT}, got {value}")
+        if field == "mtu" and value and not MIN_MTU <= value <= MAX_MTU:
+            raise UsageError(f"{name} must be between {MIN_MTU} and {MAX_MTU} bytes, got {value}")
+        if value < 0:
+            raise UsageError(f"{name} must not be negative, got {value:g}")
+        if not math.isfinite(value):
+            raise UsageError(f"{name} must be finite, got {value:g}")
+    if not any(value for field, value in settings.items() if field != "port"):
+        names = ("loss", "delay", "jitter", "rate", "duplicate", "reorder", "corrupt")
+        listed = ", ".join(prefix + name for name in names)
+        raise UsageError(f"impair needs at least one of {listed} or {prefix}mtu")
+
+
+def _entries(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Return the entries of all machines in a status document, the nodes first."""
+    return [*status["nodes"], *status.get("clients", ()), *(status[name] for name in SERVERS)]
+
+
+def host_of(status: Mapping[str, Any], name: str) -> str:
+    """Return the machine whose link carries a machine's packets: a server may run on a node."""
+    ip = status[name].get("ip") if name in SERVERS else None
+    return next((node["name"] for node in status["nodes"] if ip and node["ip"] == ip), name)
+
+
+class Injector:
+    """Changes the faults of one cluster, which ``status`` describes."""
+
+    def __init__(
+        self,
+        status: Mapping[str, Any],
+        store: FaultStore,
+        processes: ProcessControl,
+        list_objects: ListObjects,
+    ) -> None:
+        self._status = status
+        self._store = store
+        self._processes = processes
+        self._machines = [each["name"] for each in _entries(status)]
+        self._resolver = Resolver(self._machines, list_objects)
+        self._failed = {fault.machine: fault for fault in machine_faults(_entries(status))}
+
+    def faults(self) -> Faults:
+        """Return all faults: those of links and programs, then those of machines."""
+        return (*self._store.read()[1], *self._failed.values())
+
+    async def active(self) -> tuple[ActiveFault, ...]:
+        """Return the faults of links and programs, with the pods that they affect."""
+        state = FaultState()
+        state.merge(faults_message(*self._store.read()))
+        if pod_links(state.faults):
+            state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
+        return state.active
+
+    # Planning
+
+    async def plan_link(
+        self,
+        near: str,
+        far: str | None,
+        impairment: Impairment,
+        *,
+        one_way: bool = False,
+        namespace: str = "default",
+    ) -> LinkFault:
+        """Return the fault between two comma-separated lists of targets; raises UsageError."""
+        check_impairment(impairment)
+        one = await self._side(near, namespace, impairment.port)
+        two = () if far is None else await self._side(far, namespace, impairment.port)
+        # The pods of one workload or selector can be separated from each other.
+        if both := [each for each in one if each in two and each.kind in (MACHINE, POD)]:
+            raise UsageError(f"link: {both[0]} is on both sides of the link")
+        fault = LinkFault(one, two, impairment, one_way)
+        if impairment.port and not fault.involves_pods:
+            raise UsageError("link: a port can be selected only for links between pods")
+        if two and all(each.kind == MACHINE and each.name in SERVERS for each in fault.targets):
+            raise UsageError(
+                "link: traffic between controlplane and etcd is not emulated; use 'podwire hang "
+                "etcd' to make etcd unresponsive"
+            )
+        return fault
+
+    async def _side(self, text: str, namespace: str, port: int) -> tuple[Target, ...]:
+        found = [await self._resolver.resolve(name, namespace, port) for name in split_names(text)]
+        if not found:
+            raise UsageError(
+                f"link: unknown name {text!r} (available: {available(self._machines)})"
+            )
+        named = [each for each in found if each.kind == MACHINE]
+        if named and len(named) < len(found):
+            raise UsageError(
+                f"link: {named[0].name!r} is a node or server, but other names on its side are "
+                "pods; do not mix them on one side"
+            )
+        return tuple(dict.fromkeys(map(self._at_link, found)))
+
+    def _at_link(self, target: Target) -> Target:
+        is_machine = target.kind == MACHINE
+        return Target(MACHINE, host_of(self._status, target.name)) if is_machine else target
+
+    async def plan_process(
+        self, name: str, kind: str, delay_s: float = 0
+    ) -> tuple[ProcessFault, ...]:
+        """Return the faults that let a machine or program fail; raises UsageError."""
+        if kind == SLOW and not 0 < delay_s <= MAX_DELAY_S:
+            raise UsageError(
+                f"slow: the delay must be more than 0 s and at most 60 s, got {delay_s:g} s"
+            )
+        if name in self._machines:
+            return (ProcessFault(kind, name, delay_s=delay_s),)
+        nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
+        places = {DNS: [""], KUBE_PROXY: nodes} | {f"{node}/{KUBE_PROXY}": [node] for node in nodes}
+        if name not in places:
+            known = available([*self._machines, KUBE_PROXY, DNS])
+            raise UsageError(f"{kind}: unknown name {name!r} (available: {known})")
+        if kind == POWEROFF:
+            raise UsageError(
+                f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for "
+                f"{name}"
+            )
+        if name == DNS and not await self._resolver.exists(DNS_PODS):
+            raise UsageError(f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'")
+        program = name.rpartition("/")[2]
+        return tuple(ProcessFault(kind, node, program, delay_s) for node in places[name])
+
+    def select(self, near: str, far: str | None = None, namespace: str = "default") -> Faults:
+        """Return the active faults that name one of ``near``, or only those between two sides.
+
+        Raises UsageError for a name that is neither a machine nor part of a fault.
+        """
+        faults = self.faults()
+        processes = [fault for fault in faults if isinstance(fault, ProcessFault)]
+        links = [fault for fault in faults if isinstance(fault, LinkFault)]
+        targets = [target for link in links for target in link.targets]
+        known = [
+            *self._machines,
+            *(each for p in processes for each in (p.program, p.place) if each),
+        ]
+
+        def side(text: str) -> set[Target]:
+            found: set[Target] = set()
+            for name in split_names(text) or [text]:
+                meant = {each for each in readings(name, namespace) if each in targets}
+                if name in known:
+                    meant.add(self._at_link(Target(MACHINE, name)))
+                if not meant:
+                    names = available(dict.fromkeys([*known, *map(str, targets)]))
+                    raise UsageError(f"heal: unknown name {name!r} (available: {names})")
+                found |= meant
+            return found
+
+        one, names = side(near), {*split_names(near)}
+        if far is None:
+            return (
+                *(link for link in links if not one.isdisjoint(link.targets)),
+                *(each for each in processes if names & {each.machine, each.program, each.place}),
+            )
+        two = side(far)
+        return tuple(
+            link
+            for link in links
+            if link.far
+            and any({*link.near} <= a and {*link.far} <= b for a, b in ((one, two), (two, one)))
+        )
+
+    # Changes
+
+    async def add(self, faults: Sequence[Fault], *, replace: bool = False) -> Faults:
+        """Inject faults, and return those that they have replaced.
+
+        With ``replace`` a fault supersedes an earlier one of the same link and port, or of the
+        same program; otherwise their effects add up.
+        """
+        stored = [fault for fault in faults if not _is_of_machine(fault)]
+        places = {*map(_place, stored)} if replace else set()
+        replaced: list[Fault] = []
+
+        def change(old: Faults) -> Faults:
+            replaced.extend(each for each in old if _place(each) in places and each not in stored)
+            return (*(each for each in old if _place(each) not in places), *stored)
+
+        if stored:
+            await self._change(change)
+        for fault in faults:
+            if isinstance(fault, ProcessFault) and not fault.program:
+                await self._processes.fail(fault)
+                self._failed[fault.machine] = fault
+        return tuple(replaced)
+
+    async def heal(self, faults: Iterable[Fault]) -> None:
+        """End faults; of several equal ones only as many as are given.  Raises PodwireError."""
+        ended = [*faults]
+        names = [
+            each.machine for each in ended if isinstance(each, ProcessFault) and not each.program
+        ]
+
+        def change(old: Faults) -> Faults:
+            remaining = [*old]
+            for fault in ended:
+                if fault in remaining:
+                    remaining.remove(fault)
+            return tuple(remaining)
+
+        try:
+            # Links come first: a machine that is cut off does not become ready.
+            if len(names) < len(ended):
+                await self._change(change)
+        finally:
+            if names:
+                await self._heal_machines(names)
+
+    async def _heal_machines(self, names: Sequence[str]) -> None:
+        try:
+            async with asyncio.timeout(START_TIMEOUT_S):
+                await self._processes.heal(names)
+        except TimeoutError:
+            raise PodwireError(
+                f"{', '.join(names)}: not ready within {START_TIMEOUT_S:.0f} s; see 'podwire logs'"
+            ) from None
+        for name in names:
+            self._failed.pop(name, None)
+        # A node that hung could not report its pods.
+        await distribute(self._store, self._silent())
+
+    async def _change(self, change: Callable[[Faults], Faults]) -> None:
+        self._store.change(change)
+        await distribute(self._store, self._silent())
+
+    def _silent(self) -> list[str]:
+        """Return the control addresses of the machines that cannot respond."""
+        stopped = {name for name, fault in self._failed.items() if fault.kind != SLOW}
+        entries = _entries(self._status)
+        return [each.get("control", "") for each in entries if each["name"] in stopped]
+
+
+def _is_of_machine(fault: Fault) -> bool:
+    return isinstance(fault, ProcessFault) and not fault.program
+
+
+def _place(fault: Fault) -> object:
+    if isinstance(fault, ProcessFault):
+        return fault.place
+    return (fault.near, fault.far, fault.impairment.port)

@@ -1,0 +1,201 @@
+"""Turns the names that users write into targets, and checks that these exist."""
+
+from __future__ import annotations
+
+import re
+from difflib import get_close_matches
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.node.core.fault_state import matches
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery import labels
+from podwire.emulator.net.faults import MACHINE, POD, SELECTOR, SERVICE, Target
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+
+    from podwire.emulator.kube.client.resource import Resource
+
+    ListObjects = Callable[[Resource], Awaitable[Sequence[Mapping[str, Any]]]]
+
+MAX_SHOWN: Final = 10
+# A comma inside "app in (a,b)" does not separate names.
+_COMMA: Final = re.compile(r",(?![^(]*\))")
+_SELECTOR: Final = re.compile(r"[=!(]")
+_TEMPLATE_KINDS: Final = ("deployment", "statefulset", "daemonset", "replicaset", "job")
+
+
+def split_names(text: str) -> list[str]:
+    """Split one side of a link; consecutive label requirements form one selector, as in kubectl."""
+    names: list[str] = []
+    for name in filter(None, map(str.strip, _COMMA.split(text))):
+        if names and _SELECTOR.search(name) and _SELECTOR.search(names[-1]):
+            names[-1] += f",{name}"
+        else:
+            names.append(name)
+    return names
+
+
+def readings(name: str, namespace: str) -> list[Target]:
+    """Return the targets that a name can mean, the preferred one first; raises UsageError."""
+    first, _, rest = name.partition("/")
+    text = name if namespace == "default" else f"{namespace}/{name}"
+    if _SELECTOR.search(name):
+        # The part before a slash is a namespace, or the prefix of a label key.
+        in_namespace = rest and re.fullmatch(r"[a-z0-9-]+", first)
+        found = [Target(SELECTOR, str(labels.parse(rest)), first, name)] if in_namespace else []
+        if not (in_namespace and "/" in _SELECTOR.split(rest)[0]):
+            found.append(Target(SELECTOR, str(labels.parse(name)), namespace, text))
+        return found
+    if not rest:
+        return [Target(MACHINE, name), Target(POD, name, namespace)]
+    if "/" in rest:
+        return [Target(_kind(rest), rest.partition("/")[2], first, name)]
+    found = [Target(POD, rest, first)]
+    if first in ("node", "nodes", "no"):
+        return [*found, Target(MACHINE, rest)]
+    try:
+        return [*found, Target(_kind(name), rest, namespace, text)]
+    except UsageError:
+        return found
+
+
+def _kind(name: str) -> str:
+    # It imports the Kubernetes client, which a command that names only machines does not need.
+    from podwire.emulator.cluster.client.pod_names import KINDS, kind_called
+
+    resource = kind_called(name)
+    return next(word for word, each in KINDS.items() if each is resource)
+
+
+def available(names: Collection[str]) -> str:
+    """Return a short list of names for an error message."""
+    more = f" and {len(names) - MAX_SHOWN} more" if len(names) > MAX_SHOWN else ""
+    return ", ".join([*names][:MAX_SHOWN]) + more
+
+
+class Resolver:
+    """Looks up names in one cluster; only names that are not machines need the API server."""
+
+    def __init__(self, machines: Collection[str], list_objects: ListObjects) -> None:
+        self._machines = machines
+        self._list_objects = list_objects
+        self._listed: dict[str, Sequence[Mapping[str, Any]]] = {}
+
+    async def resolve(self, name: str, namespace: str, port: int = 0) -> Target:
+        """Return the existing target that a name means; raises UsageError."""
+        candidates = readings(name, namespace)
+        for target in candidates:
+            if target.kind == MACHINE:
+                if target.name in self._machines:
+                    return target
+            elif await self.exists(target):
+                await self._check(target, name, port)
+                return target
+        raise UsageError(f"link: {await self._unknown(name, candidates)}")
+
+    async def _list(self, kind: str) -> Sequence[Mapping[str, Any]]:
+        from podwire.emulator.cluster.client.pod_names import KINDS
+
+        if kind not in self._listed:
+            self._listed[kind] = await self._list_objects(KINDS[kind])
+        return self._listed[kind]
+
+    async def _get(self, target: Target) -> Mapping[str, Any] | None:
+        found = await self._list(target.kind)
+        return next((each for each in found if _key(each) == (target.namespace, target.name)), None)
+
+    async def exists(self, target: Target) -> bool:
+        """Return whether the object exists, or the selector matches a pod or a pod template."""
+        if target.kind != SELECTOR:
+            return await self._get(target) is not None
+        for kind in (POD, *_TEMPLATE_KINDS):
+            if any(matches(target, _pod_of(each), _no_selector) for each in await self._list(kind)):
+                return True
+        return False
+
+    async def _check(self, target: Target, name: str, port: int) -> None:
+        """Reject a target on which a fault would have no effect."""
+        found = None if target.kind == SELECTOR else await self._get(target)
+        spec = {} if found is None else found["spec"]
+        if target.kind == SERVICE:
+            if not spec.get("selector"):
+                raise UsageError(f"link: {name} has no selector; name its pods or nodes instead")
+            ports = {each["port"]: each.get("targetPort") for each in spec.get("ports") or ()}
+            if port in ports and port not in ports.values() and isinstance(ports[port], int):
+                raise UsageError(
+                    f"link: {name} forwards port {port} to port {ports[port]} of its pods; "
+                    f"select port {ports[port]}"
+                )
+        for pod in await self._list(POD):
+            if pod["spec"].get("hostNetwork") and matches(target, pod, lambda _: spec["selector"]):
+                which = name if target.kind == POD else pod["metadata"]["name"]
+                raise UsageError(
+                    f"link: pod {which!r} uses its node's network (hostNetwork); name "
+                    f"{pod['spec'].get('nodeName') or 'the node'} instead"
+                )
+
+    async def _unknown(self, name: str, candidates: Sequence[Target]) -> str:
+        """Describe a name that does not exist, with a suggestion."""
+        target = candidates[-1]
+        if target.kind == SELECTOR:
+            known = [
+                _qualified(namespace, f"{key}={value}")
+                for pod in await self._list(POD)
+                for namespace, _ in [_key(pod)]
+                for key, value in (pod["metadata"].get("labels") or {}).items()
+            ]
+            return f"no pod matches the selector {name!r}{_suggest(name, known)}"
+        if target.kind not in (POD, MACHINE):
+            known = await self._names(target.kind)
+            hint = _suggest(f"{target.kind}/{target.name}", known) or (
+                f" (available: {available(known) or 'none'})"
+            )
+            return (
+                f"{target.kind} {target.name!r} not found in namespace {target.namespace!r}{hint}"
+            )
+        pods = [_key(pod) for pod in await self._list(POD)]
+        # The pods of a workload have its name as a prefix.
+        like = [
+            f"{namespace}/{own}"
+            for namespace, own in sorted(pods)
+            if namespace == target.namespace and own.startswith(f"{target.name}-")
+        ]
+        groups = [each for kind in (*_TEMPLATE_KINDS, SERVICE) for each in await self._names(kind)]
+        same = [each for each in groups if each.endswith(f"/{target.name}")]
+        if like:
+            hint = f"; did you mean pod {available(like)}{f', or {same[0]}' if same else ''}?"
+        else:
+            known = [*self._machines, *(_qualified(*pod) for pod in pods), *groups]
+            hint = f"; did you mean {same[0]}?" if same else _suggest(name, known)
+        return f"unknown name {name!r} (available: {available(self._machines)}){hint}"
+
+    async def _names(self, kind: str) -> list[str]:
+        keys = map(_key, await self._list(kind))
+        return [_qualified(namespace, f"{kind}/{name}") for namespace, name in keys]
+
+
+def _key(obj: Mapping[str, Any]) -> tuple[str, str]:
+    return obj["metadata"].get("namespace", ""), obj["metadata"]["name"]
+
+
+def _qualified(namespace: str, name: str) -> str:
+    return name if namespace == "default" else f"{namespace}/{name}"
+
+
+def _pod_of(obj: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a pod, or the metadata of the pods that a workload creates."""
+    template = obj["spec"].get("template")
+    if template is None:
+        return obj
+    return {"metadata": {**(template.get("metadata") or {}), "namespace": _key(obj)[0]}}
+
+
+def _no_selector(service: Target) -> None:
+    return None
+
+
+def _suggest(name: str, known: Iterable[str]) -> str:
+    names = sorted({*known})
+    close = [each for each in names if each.endswith(f"/{name}")] or get_close_matches(name, names)
+    return f"; did you mean {close[0]}?" if close else ""

@@ -1,0 +1,59 @@
+"""Applies the faults of whole machines to simulated hosts; see ``ProcessControl``.
+
+A host that hangs or is slow keeps running, but the fabric drops or delays all its traffic, which
+looks the same to its peers.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import CRASH, SLOW
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+
+    from podwire.emulator.cluster.virtual.hosts import Component
+    from podwire.emulator.net.faults import ProcessFault
+    from podwire.emulator.net.sim.fabric import Fabric
+
+
+class HostFaults:
+    """The failed hosts of one cluster."""
+
+    def __init__(
+        self,
+        fabric: Fabric,
+        components: Mapping[str, Component],
+        until_ready: Callable[[Collection[Component]], Awaitable[None]],
+    ) -> None:
+        self._fabric = fabric
+        self._components = components
+        self._until_ready = until_ready
+        self.active: dict[str, ProcessFault] = {}
+
+    async def fail(self, fault: ProcessFault) -> None:
+        """See ``ProcessControl``."""
+        if fault.machine in self.active:
+            raise UsageError(self.active[fault.machine].with_remedy())
+        self.active[fault.machine] = fault
+        self._changed()
+        if not fault.keeps_state:
+            component = self._components[fault.machine]
+            await (component.kill() if fault.kind == CRASH else component.crash())
+
+    async def heal(self, names: Sequence[str]) -> None:
+        """See ``ProcessControl``."""
+        ended = [self.active.pop(name) for name in names if name in self.active]
+        stopped = [self._components[each.machine] for each in ended if not each.keeps_state]
+        for component in stopped:
+            component.start()
+        self._changed()
+        servers = (self.active.get(name) for name in ("etcd", "controlplane"))
+        if all(fault is None or fault.kind == SLOW for fault in servers):
+            await self._until_ready(stopped)
+
+    def _changed(self) -> None:
+        running = (fault for fault in self.active.values() if fault.keeps_state)
+        self._fabric.set_faults(tuple(fault.as_link_fault() for fault in running))

@@ -1,0 +1,138 @@
+"""Faults on workloads, Services and selectors follow their pods; link MTUs; zones."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+SLEEP = ["sleep", "86400"]
+
+
+def pod(name: str, node: str, command: list[str] = SLEEP, **labels: str) -> dict[str, Any]:
+    container = {"name": "c", "image": "busybox", "command": command}
+    spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [container]}
+    meta = {"name": name, "labels": labels}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": meta, "spec": spec}
+
+
+def workload(kind: str, name: str, node: str, command: list[str] = SLEEP) -> dict[str, Any]:
+    template = {"metadata": {"labels": {"app": name}}, "spec": pod(name, node, command)["spec"]}
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def service(name: str, app: str) -> dict[str, Any]:
+    spec = {"selector": {"app": app}, "ports": [{"port": 80}]}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec}
+
+
+async def start(cluster: Cluster, manifest: dict[str, Any]) -> str:
+    """Create a pod and return its address."""
+    await cluster.apply(manifest)
+    await cluster.wait(f"pod/{manifest['metadata']['name']}")
+    return (await cluster.get(f"pod/{manifest['metadata']['name']}"))["status"]["podIP"]
+
+
+async def pings(cluster: Cluster, source: str, address: str, *options: str) -> bool:
+    done = await cluster.exec(source, "ping", "-c", "1", "-W", "1", *options, address)
+    return done.exit_code == 0
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=3)
+async def test_a_fault_follows_its_target(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    peer = await start(cluster, pod("peer", "node-0"))
+    await cluster.apply(workload("Deployment", "web", "node-1"))
+    await cluster.wait("deployment/web")
+
+    # The first packet of a new pod is delayed, although only its own node knows the pod yet.
+    first = ["sh", "-c", f"ping -c 1 {peer}; sleep 86400"]
+    async with cluster.impair("peer", "app=web", delay=0.25):
+        await start(cluster, pod("new", "node-2", first, app="web"))
+        await asyncio.sleep(2)
+        assert "time=50" in await cluster.logs("new")
+
+    await cluster.apply(service("web", "web"))
+    async with cluster.cut("peer", "deploy/web"):
+        await cluster.apply(workload("Deployment", "web", "node-2"))
+        await cluster.wait("deployment/web")
+        assert await pings(cluster, "new", peer), "it has the label, but another owner"
+        await cluster.delete("pod/new")
+        await cluster.wait("service/web", "served")
+        await asyncio.sleep(5)
+        assert "default/peer ↔ deploy/web is cut" in str(await cluster.trace("peer", "web:80"))
+
+    # Labels, and the selector of a Service, change.
+    await start(cluster, pod("plain", "node-1"))
+    async with cluster.cut("service/web", "peer"):
+        for change, passes in (
+            (pod("plain", "node-1", app="web"), False),
+            (service("web", "other"), True),
+            (pod("plain", "node-1", app="other"), False),
+            (pod("plain", "node-1", app="none"), True),
+        ):
+            await cluster.apply(change)
+            await asyncio.sleep(1)
+            assert await pings(cluster, "plain", peer) == passes
+
+    # A pod returns on another node, and a node that restarts has the fault again.
+    async with cluster.cut("plain", "peer"):
+        await cluster.delete("pod/plain")
+        await start(cluster, pod("plain", "node-2"))
+        assert not await pings(cluster, "plain", peer)
+        async with cluster.crash("node-0"):
+            pass
+        await asyncio.sleep(30)
+        peer = (await cluster.get("pod/peer"))["status"]["podIP"]
+        assert not await pings(cluster, "plain", peer)
+    assert await pings(cluster, "plain", peer)
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=3, network="calico")
+async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start(cluster, pod("a", "node-0"))
+    b, c = [await start(cluster, pod(*each)) for each in (("b", "node-1"), ("c", "node-2"))]
+    node_ip = (await cluster.get("pod/b"))["status"]["hostIP"]
+    async with cluster.cut("a", "node-1"):
+        assert [await pings(cluster, "a", each) for each in (node_ip, b, c)] == [False, False, True]
+        assert await pings(cluster, "node-0", b)
+
+    # IP in IP adds 20 bytes to the 28 of a ping.
+    async with cluster.schedule([{"impair": ["node-0", "node-1"], "mtu": 1200}]):
+        await asyncio.sleep(1)
+        assert [await pings(cluster, "a", b, "-s", size) for size in ("1152", "1153")] == [
+            True,
+            False,
+        ]
+
+    # An unrelated pod inherits the address.
+    async with cluster.cut("a", "b"):
+        await cluster.delete("pod/b")
+        heir = pod("heir", "node-1")
+        heir["metadata"]["annotations"] = {"cni.projectcalico.org/ipAddrs": f'["{b}"]'}
+        assert await start(cluster, heir) == b
+        assert "is cut" not in str(await cluster.trace("a", b))
+        await asyncio.sleep(2)  # Felix programs the new endpoint
+        assert await pings(cluster, "a", b)
+
+    async with cluster.crash("dns"):
+        dns = await cluster.get("deployment/coredns", namespace="kube-system")
+        dns["spec"]["template"]["metadata"]["annotations"] = {"restart": "1"}
+        dns["metadata"] = {"name": "coredns"}
+        await cluster.apply(dns, namespace="kube-system")
+        await asyncio.sleep(60)
+        await cluster.wait("deployment/coredns", namespace="kube-system")
+        assert (
+            await cluster.exec("a", "nslookup", "kubernetes.default.svc.cluster.local")
+        ).exit_code
+    assert not (
+        await cluster.exec("a", "nslookup", "kubernetes.default.svc.cluster.local")
+    ).exit_code

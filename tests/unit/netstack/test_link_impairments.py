@@ -1,0 +1,46 @@
+"""Which machine a packet on a NIC is for, and what happens to batches."""
+
+from __future__ import annotations
+
+import random
+
+from podwire.emulator.net.faults import Impairment
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.stack.devices.underlay import Egress
+from podwire.emulator.net.stack.packet import Drop, DropReason
+
+
+def packet(source: int, target: int) -> bytes:
+    return bytes(12) + source.to_bytes(4, "big") + target.to_bytes(4, "big") + b"...."
+
+
+def test_behind_the_gateway_the_header_tells_which_machine_a_packet_is_for() -> None:
+    gateway, server, node = 1, 2, 3
+    cut = Impairment(100, "cut")
+    links = LinkImpairments(
+        lambda ip: (cut,) * (ip == server), random.Random(0), gateway=(gateway, server)
+    )
+    for neighbour in (gateway, server):
+        lost = Egress(neighbour, "carrier", packet(9, server), 0)
+        assert links.carry(lost, 0.0) == Drop(DropReason.LINK_BROKEN, "cut")
+        intact = Egress(neighbour, "carrier", packet(9, node), 0)
+        assert links.carry(intact, 0.0) == [(0.0, intact)]
+    # A pod's packet, which is sent to its node as it is.
+    intact = Egress(node, "carrier", packet(9, server), 0)
+    assert links.carry(intact, 0.0) == [(0.0, intact)]
+    back = LinkImpairments(lambda ip: (cut,) * (ip == server), random.Random(0), incoming=True)
+    assert back.carry(Egress(9, "carrier", packet(server, 9), 0), 0.0) == Drop(
+        DropReason.LINK_BROKEN, "cut"
+    )
+    assert isinstance(back.carry(Egress(9, "carrier", packet(gateway, 9), 0), 0.0), list)
+
+
+def test_packets_of_a_batch_get_lost_one_by_one() -> None:
+    links = LinkImpairments(lambda _: (Impairment(30, "bad"),), random.Random(0))
+    numbers = b"".join(number.to_bytes(2, "big") for number in range(1000))
+    arriving = links.carry(Egress(3, "vxlan", numbers, 2), 0.0)
+    assert isinstance(arriving, list)
+    ((_, arrived),) = arriving
+    pieces = [arrived.payload[at : at + 2] for at in range(0, len(arrived.payload), 2)]
+    assert 650 < len(pieces) < 750
+    assert pieces == sorted(pieces)
