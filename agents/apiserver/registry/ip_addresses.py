@@ -14,9 +14,10 @@ from podwire.agents.apiserver.registry.services import cluster_ips
 from podwire.agents.apiserver.storage.cache import object_key
 from podwire.emulator.kube.apimachinery.kinds.core.service import KIND as SERVICE
 from podwire.emulator.kube.apimachinery.kinds.networking import ipaddress, servicecidr
-from podwire.emulator.kube.apimachinery.lifecycle import prepare_create
+from podwire.emulator.kube.apimachinery.lifecycle import new_uid, prepare_create
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json
 from podwire.emulator.kube.apimachinery.status import StatusError
+from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.net.addr import Prefix, format_ip
 
 if TYPE_CHECKING:
@@ -102,8 +103,7 @@ class IpAddresses:
             self._note(await self._store.replace(key, value, found.revision))
 
     def _item(self, address: str, service: Obj) -> tuple[bytes, bytes]:
-        obj = ipaddress.of_service(address, service)
-        prepare_create(ipaddress.KIND, obj, namespace="", now=self._now(), rng=self._rng)
+        obj = ipaddress.of_service(address, service, new_uid(self._rng), rfc3339(self._now()))
         return object_key(_DIRECTORY, "", address), dump_json(obj)
 
     async def _create(self, items: Iterable[tuple[bytes, bytes]]) -> None:

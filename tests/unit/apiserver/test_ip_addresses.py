@@ -4,12 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import json
+from random import Random
 from typing import TYPE_CHECKING, Any
 
 import aiohttp
 import pytest
 
 from podwire.agents.apiserver.registry.ip_addresses import MAX_BATCH
+from podwire.emulator.kube.apimachinery.kinds.networking import ipaddress
+from podwire.emulator.kube.apimachinery.lifecycle import new_uid, prepare_create
+from podwire.emulator.kube.apimachinery.objects import copy_json
+from podwire.emulator.kube.apimachinery.times import rfc3339
 from tests.support.api_servers import TOKEN, MemoryStore, api_server
 
 if TYPE_CHECKING:
@@ -152,3 +157,11 @@ async def test_fields_of_disabled_features_are_dropped_with_a_warning(api: Api, 
         signal, hostname = api.warnings
         assert "spec.containers[0].lifecycle.stopSignal is not emulated" in signal
         assert "spec.hostnameOverride is not emulated" in hostname
+
+
+def test_a_generated_ip_address_equals_one_that_passed_validation() -> None:
+    service = {"metadata": {"name": "web", "namespace": "default"}}
+    generated = ipaddress.of_service("10.96.0.7", service, new_uid(Random(1)), rfc3339(1e9))
+    validated = copy_json(generated)
+    prepare_create(ipaddress.KIND, validated, namespace="", now=1e9, rng=Random(1))
+    assert generated == validated

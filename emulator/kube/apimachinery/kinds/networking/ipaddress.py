@@ -19,11 +19,16 @@ _MANAGED_BY: Final = "ipaddress.kubernetes.io/managed-by"
 _ALLOCATOR: Final = "ipallocator.k8s.io"
 
 
-def of_service(address: str, service: Obj) -> Obj:
-    """The IPAddress of a Service's cluster IP."""
+def of_service(address: str, service: Obj, uid: str, created: str) -> Obj:
+    """Return the IPAddress of a cluster IP, ready to store: a valid Service makes it valid."""
     labels = {"ipaddress.kubernetes.io/ip-family": "IPv4", _MANAGED_BY: _ALLOCATOR}
     parent = {"resource": "services", "namespace": namespace_of(service), "name": name_of(service)}
-    return {"metadata": {"name": address, "labels": labels}, "spec": {"parentRef": parent}}
+    return {
+        "kind": KIND.kind,
+        "apiVersion": KIND.group_version,
+        "metadata": {"name": address, "labels": labels, "uid": uid, "creationTimestamp": created},
+        "spec": {"parentRef": parent},
+    }
 
 
 def is_allocated(obj: Obj) -> bool:
