@@ -9,7 +9,7 @@ from podwire.agents.bird.core.interfaces import Interface, InterfaceAddress
 from podwire.agents.bird.core.machine.kernel import PROTOCOL, KernelNextHop, KernelRoute
 from podwire.agents.bird.core.net import Net
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.addr import Prefix, pack_ip, unpack_ip
 from podwire.emulator.net.stack.ip.fib import NextHop, Route, RouteType
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ class NamespacePort:
         addresses: dict[str, list[InterfaceAddress]] = {}
         for addr in self._ns.addrs():
             addresses.setdefault(addr.dev, []).append(
-                InterfaceAddress(addr.ip.to_bytes(4, "big"), addr.length, addr.scope)
+                InterfaceAddress(pack_ip(addr.ip), addr.length, addr.scope)
             )
         return tuple(
             Interface(
@@ -130,8 +130,8 @@ class NamespacePort:
 
 
 def _nexthop(gateway: int | None, dev: str, onlink: bool) -> KernelNextHop:
-    return KernelNextHop(b"" if gateway is None else gateway.to_bytes(4, "big"), dev, onlink)
+    return KernelNextHop(b"" if gateway is None else pack_ip(gateway), dev, onlink)
 
 
 def _gateway(gateway: bytes) -> int | None:
-    return int.from_bytes(gateway, "big") if gateway else None
+    return unpack_ip(gateway) if gateway else None

@@ -25,7 +25,7 @@ from podwire.agents.bird.core.config import (
 from podwire.agents.bird.core.net import Net
 from podwire.agents.calico.confd.core.policy import export_filter, import_filter, kernel_filter
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix, pack_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -94,7 +94,7 @@ def speaker_config(
 def _whole(plan: BgpPlan, sessions: tuple[BgpConfig, ...], recovery_wait_s: float) -> SpeakerConfig:
     static = tuple(StaticRoute(Net.of(cidr)) for cidr in static_blackholes(plan))
     reachable = tuple(
-        StaticRoute(Net.of(Prefix(peer.ip, 32)), via=peer.reachable_by.to_bytes(4, "big"))
+        StaticRoute(Net.of(Prefix.single(peer.ip)), via=pack_ip(peer.reachable_by))
         for peer in plan.peers
         if peer.reachable_by is not None
     )
