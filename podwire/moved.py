@@ -103,6 +103,7 @@ _MOVES: Final = (
 
 # The same for modules that moved after their package; the old package has its current name.
 _GROUPED: Final = (
+    ("agents.node", "agents.node.control", "observe probes joined_programs"),
     ("emulator.net.stack.flow_cache", "emulator.net.stack.flow_cache.ipv4", "echo entry outer"),
     ("agents.bird.core.filters", "agents.bird.core.routes", "cache>filter_cache"),
     ("emulator.base", "emulator.host", "role"),

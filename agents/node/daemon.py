@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.boot import boot, prepare_disk, root_shell
 from podwire.agents.node.commands import NodeCommands
-from podwire.agents.node.handlers import Handlers
+from podwire.agents.node.control.handlers import Handlers
 from podwire.agents.node.laptop import laptop_commands
 from podwire.agents.node.platform import ProcessPlatform
 from podwire.agents.node.services import Services

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, cast
 
+from podwire.agents.node.control.observe import Observer
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.agents.node.full_tables import FullTables
 from podwire.agents.node.laptop import PROXY_PORT, prepare_laptop
-from podwire.agents.node.observe import Observer
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.base.control_methods import NodeMethod, NodeUpgrade
 from podwire.emulator.host.sockets.control import ControlServer
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.pod_sockets import PodSockets
     from podwire.agents.node.commands import NodeCommands
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.joined_programs import JoinedPrograms
+    from podwire.agents.node.control.joined_programs import JoinedPrograms
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus
@@ -156,7 +156,7 @@ class Handlers:
     ) -> None:
         """Let a program on the host join the network of a pod or of the node."""
         if self._joined is None:
-            from podwire.agents.node.joined_programs import JoinedPrograms
+            from podwire.agents.node.control.joined_programs import JoinedPrograms
 
             services = self._services
             self._joined = JoinedPrograms(

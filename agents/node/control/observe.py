@@ -6,8 +6,8 @@ import asyncio
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Final, cast
 
-from podwire.agents.node import probes
-from podwire.agents.node.probes import Probe
+from podwire.agents.node.control import probes
+from podwire.agents.node.control.probes import Probe
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip

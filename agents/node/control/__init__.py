@@ -1,0 +1,1 @@
+"""The methods of a node's control channel: status, captures, probes and joined programs."""
