@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import functools
 from typing import TYPE_CHECKING, Final, cast
 
 from aiohttp import web
@@ -26,7 +27,7 @@ from podwire.emulator.userland.workloads.web_site import PART_BYTES
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from podwire.emulator.userland.nginx.core.answer import Answer
+    from podwire.emulator.userland.nginx.core.answer import Answer, Headers
     from podwire.emulator.userland.workloads.context import Files
 
 # Writing this much to an empty buffer never pauses a transport.
@@ -61,12 +62,8 @@ def encode(method: str, answer: Answer, files: Files) -> tuple[bytes, bytes] | N
     """Return the head and body of a response, or None if it must be streamed."""
     body = (answer.body or b"") if has_body(method, answer) else b""
     size = body.end - body.begin if isinstance(body, FilePart) else len(body)
-    fields = [f"{name}: {value}" for name, value in answer.headers]
-    if not "".join(fields).isprintable():
-        fields = [*map(printable, fields)]
-    head = "\r\n".join((f"HTTP/1.1 {answer.status} {answer.reason}", *fields, "\r\n")).encode()
-    is_chunked = b"\ntransfer-encoding:" in head.lower()
-    if len(head) + size > MAX_WRITE_BYTES or is_chunked or answer.status == NO_ANSWER:
+    head = _encode_head(answer.status, answer.reason, answer.headers)
+    if head is None or len(head) + size > MAX_WRITE_BYTES:
         return None
     try:
         return head, files.read_part(body.path, body.begin, size) if isinstance(
@@ -74,6 +71,14 @@ def encode(method: str, answer: Answer, files: Files) -> tuple[bytes, bytes] | N
         ) else body
     except OSError:
         return None
+
+
+@functools.lru_cache(maxsize=8)  # a file's head changes once a second
+def _encode_head(status: int, reason: str, headers: Headers) -> bytes | None:
+    if status == NO_ANSWER or any(name.lower() == "transfer-encoding" for name, _ in headers):
+        return None
+    fields = (printable(f"{name}: {value}") for name, value in headers)
+    return "\r\n".join((f"HTTP/1.1 {status} {reason}", *fields, "\r\n")).encode()
 
 
 async def content(answer: Answer, files: Files) -> AsyncIterator[bytes]:
