@@ -1,6 +1,6 @@
 """Reads files in the user's cache folder.
 
-It imports next to nothing, for what must run before the imports of a cluster (``early_names.py``).
+It imports almost nothing, because ``interned_strings.py`` uses it before a cluster's imports.
 """
 
 from __future__ import annotations
