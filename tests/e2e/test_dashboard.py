@@ -12,6 +12,9 @@ import pytest
 import pytest_asyncio
 import yaml
 
+from podwire.emulator.net import events
+from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
+from podwire.emulator.net.topology import ActiveFault, Machine, Topology
 from tests.support.browser import CHROMIUM, browser
 
 if TYPE_CHECKING:
@@ -265,6 +268,22 @@ async def test_the_map_shows_a_cut_link(page: Page, cluster: Podwire) -> None:
     assert all(each.endswith("/24") for each in await page.evaluate(subnets))
 
 
+async def test_machines_that_are_down_are_not_shown_as_healthy(
+    page: Page, cluster: Podwire
+) -> None:
+    await open_view(page, "#/network")
+    cluster.podwire("hang", "node-2")
+    await page.shows("3 nodes, 1 machine not running, 1 active fault", "node-2 hangs", "Hung")
+    await open_view(page, "#/nodes")
+    await page.shows("3 nodes, 1 not ready", "Hung")
+    await open_view(page, "#/nodes/node-2")
+    await page.shows("Machine state: Hung")
+    cluster.podwire("heal")
+    cluster.podwire("exec", "laptop", "--", "true")
+    await open_view(page, "#/network")
+    await page.shows("3 nodes, 1 client, all links healthy", "laptop")
+
+
 async def test_only_what_changed_is_drawn_again(page: Page) -> None:
     changed = await page.evaluate("""(async () => {
       const { Table } = await import("./view/table.js");
@@ -391,22 +410,43 @@ async def test_ages_have_one_unit(page: Page) -> None:
         )
 
 
-async def test_either_end_tells_of_a_bad_link(page: Page) -> None:
-    def node(number: int, **links: Any) -> dict[str, Any]:
-        text = json.dumps({f"10.0.0.{address[1:]}": link for address, link in links.items()})
-        return {
-            "metadata": {"name": f"n{number}", "annotations": {"podwire.dev/links": text}},
-            "status": {"addresses": [{"type": "InternalIP", "address": f"10.0.0.{number}"}]},
-        }
-
-    cut = {"fault": "cut", "loss": 100}
-    nodes = [node(1, n2={**cut, "via": "10.0.0.3"}, n9=cut), node(2), node(3, n2={"via": ""})]
-    nodes.append({"metadata": {"name": "n4", "annotations": {"podwire.dev/links": "no JSON"}}})
-    links = await call(page, "model/network.js", "badLinks", nodes)
-    assert [(link["ends"], link["isCut"], link["fault"], link["via"]) for link in links] == [
-        (["n1", "n2"], True, "cut", "n3"),
-        (["n2", "n3"], False, "", ""),
+async def test_links_come_from_the_faults_and_detours_from_the_nodes(page: Page) -> None:
+    cards = [{"name": f"n{n}", "machine": f"m{n}", "address": f"10.0.0.{n}"} for n in (1, 2, 3, 4)]
+    annotations = {"n1": '{"10.0.0.2": {"via": "10.0.0.3"}, "10.0.0.9": null}', "n4": "no JSON"}
+    nodes = [
+        {"metadata": {"name": name, "annotations": {"podwire.dev/links": text}}}
+        for name, text in annotations.items()
     ]
+    faults = (
+        LinkFault(machines("m1"), machines("m2", "etcd")),
+        LinkFault(machines("m1", "m2", "m3"), (), Impairment(loss=5)),
+        ProcessFault("crash", "m3", "kube-proxy"),
+    )
+    topology = Topology(faults=tuple(map(ActiveFault, faults))).to_json()
+    links = await call(page, "model/network.js", "badLinks", cards, nodes, topology)
+    assert [(link["key"], link["isCut"], link["via"]) for link in links] == [
+        ("n1 n2", True, "n3"),
+        *((f"n{n} n4", False, "") for n in (1, 2, 3)),
+    ]
+
+
+async def test_events_are_applied_as_in_python(page: Page) -> None:
+    cut = LinkFault((Target("deployment", "web", "default"),))
+    old, new = (ActiveFault(cut, ((f"default/web-{n}", f"10.2.0.{n}"),)) for n in (2, 3))
+    node = Machine("a", "node", ())
+    topology = Topology()
+    for event in (
+        events.MachineAdded(node),
+        events.MachineChanged(Machine("a", "node", (), zone="west")),
+        events.StateChanged("a", "hung"),
+        *[events.FaultAdded(old)] * 2,
+        events.FaultRetargeted(new),
+        events.FaultRemoved(new),
+        events.MachineRemoved("a"),
+    ):
+        arguments = topology.to_json(), events.to_json(event)
+        topology = events.apply(topology, event)
+        assert await call(page, "model/topology.js", "applyEvent", *arguments) == topology.to_json()
 
 
 async def test_no_node_covers_another_on_the_map(page: Page) -> None:

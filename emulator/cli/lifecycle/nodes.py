@@ -151,7 +151,7 @@ async def _remove(args: argparse.Namespace) -> int:
         if any(client["name"] == name for client in status["clients"]):
             raise UsageError(
                 f"{name} is a client, not a node; to change the number of clients, run 'podwire "
-                "stop' and then 'podwire up' with another --clients"
+                "stop', then repeat your 'podwire up' command with another --clients"
             )
         if name not in known:
             raise UsageError(f"unknown node {name!r} (available: {', '.join(known)})")

@@ -10,15 +10,14 @@ import contextlib
 import datetime
 import json
 import sys
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.cluster.client.topology import events_of
-from podwire.emulator.cluster.state.directory import CUTS, ClusterDirectory
+from podwire.emulator.cluster.client.topology import active_faults, events_of
+from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
@@ -28,9 +27,8 @@ from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator
 
-    from podwire.emulator.net.topology import ActiveFault
 
 # The Service of cluster DNS, unless a user's took its place.
 DNS_SERVICE: Final = "kube-system/kube-dns"
@@ -101,20 +99,11 @@ async def _status(args: argparse.Namespace) -> dict[str, Any]:
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
     status["faults"] = disk_faults(status["directory"])
-    active = await _active_faults(status)
+    active = await active_faults(status)
     status["cuts"] = [to_json(each.fault, each.pods) for each in active]
     if status["supervisor"] is None:
         status["topology"]["faults"] = [each.to_json() for each in active]
     return status
-
-
-async def _active_faults(status: dict[str, Any]) -> Sequence[ActiveFault]:
-    """Return the faults of links and programs; most clusters have none, and need no such code."""
-    if not Path(status["directory"], CUTS).exists():  # noqa: ASYNC240 - nothing else runs
-        return ()
-    from podwire.emulator.cluster.client.faults import injector_of
-
-    return await injector_of(status).active()
 
 
 def _ready(entry: dict[str, Any]) -> str:

@@ -4,19 +4,31 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Final
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.cluster.client.status import fetch_status, supervisor_of
+from podwire.emulator.cluster.state.directory import CUTS
 from podwire.emulator.net import events
-from podwire.emulator.net.topology import Topology
+from podwire.emulator.net.topology import ActiveFault, Topology
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Sequence
 
     from podwire.emulator.host.control.supervisor import SupervisorClient
 
 # How often separately started components are queried; they have no supervisor to publish events.
 POLL_S: Final = 1.0
+
+
+async def active_faults(status: dict[str, Any]) -> Sequence[ActiveFault]:
+    """Return the faults of links and programs; most clusters have none, and need no such code."""
+    if not Path(status["directory"], CUTS).exists():  # noqa: ASYNC240 - nothing else runs
+        return ()
+    from podwire.emulator.cluster.client.faults import injector_of
+
+    return await injector_of(status).active()
 
 
 async def follow(supervisor: SupervisorClient) -> AsyncGenerator[events.Event]:
@@ -36,10 +48,16 @@ async def events_of(cluster: str) -> AsyncGenerator[events.Event]:
         async with contextlib.aclosing(follow(supervisor_of(status))) as source:
             async for event in source:
                 yield event
-    history, version = events.History(Topology.from_json(status["topology"])), None
+    history, version = events.History(await _assembled(status)), None
     while True:
         for event in history.since(version):
             yield event
         version = history.version
         await asyncio.sleep(POLL_S)
-        history.publish(Topology.from_json((await fetch_status(cluster))["topology"]))
+        history.publish(await _assembled(await fetch_status(cluster)))
+
+
+async def _assembled(status: dict[str, Any]) -> Topology:
+    """Return the topology of separately started components; their status lacks the faults."""
+    faults = tuple(await active_faults(status))
+    return replace(Topology.from_json(status["topology"]), faults=faults)

@@ -1,6 +1,7 @@
 // Collections that several views share, and whether all of them are up to date.
 
 import { Collection } from "./collection.js";
+import { TOPOLOGY, TopologyCopy } from "./topology.js";
 
 // So long a collection is kept for the next view that needs it.
 const KEPT_MS = 20_000;
@@ -16,10 +17,8 @@ export function follow(path, onChange, signal) {
   if (!entry) {
     entry = { users: new Set(), timer: 0 };
     followed.set(path, entry);
-    entry.collection = new Collection(path, () => {
-      entry.users.forEach((tell) => tell());
-      watchers.forEach((tell) => tell());
-    });
+    const notify = () => [...entry.users, ...watchers].forEach((tell) => tell());
+    entry.collection = path === TOPOLOGY ? new TopologyCopy(notify) : new Collection(path, notify);
   }
   clearTimeout(entry.timer);
   entry.users.add(onChange);

@@ -1,58 +1,108 @@
-// The network between nodes: its links, and where a map has them.
+// The network between machines: its degraded links, and the layout of the map.
 
 import { nodeRow } from "./nodes.js";
 import { podStatus } from "./pods.js";
+import { counted } from "./text.js";
+import { addressOf, byAddress, machineStatus, withMachine } from "./topology.js";
 
-// Podwire's nodes write here which of their links are not whole.
+// Pod networks that route around a fault report their detours here.
 const LINKS = "podwire.dev/links";
+// A partition of 1,000 nodes affects 250,000 links; the list of faults describes it instead.
+const MAX_LINKS = 2000;
 
 /**
- * Nodes with their pods: a node's row, and `pods` as `{key, namespace, name, level, text}`.
+ * Returns the map's cards: each Node's row with its `pods` as `{key, namespace, name, level,
+ * text}`, then the machines without a Node, which have no `pods`.
  */
-export function nodesWithPods(nodes, pods) {
-  const found = new Map(
-    nodes.map((node) => [node.metadata.name, { ...nodeRow(node, new Map()), pods: [] }]),
-  );
+export function cardsOf(nodes, pods, topology) {
+  const machines = byAddress(topology);
+  const found = new Map();
+  for (const node of nodes) {
+    const row = nodeRow(node, new Map());
+    const machine = machines.get(row.address);
+    machines.delete(row.address);
+    found.set(row.name, { ...withMachine(row, machine), machine: machine?.name, pods: [] });
+  }
   for (const pod of pods) {
     const { level, text } = podStatus(pod);
     const { uid: key, namespace, name } = pod.metadata;
     if (level !== "idle")
       found.get(pod.spec.nodeName)?.pods.push({ key, namespace, name, level, text });
   }
-  return [...found.values()];
+  const others = [...machines.values()]
+    .filter(({ kind, name }) => kind !== "server" && kind !== "gateway" && !found.has(name))
+    .map((machine) => ({
+      // Sorts them after the nodes.
+      namespace: machine.kind,
+      name: machine.name,
+      machine: machine.name,
+      address: addressOf(machine),
+      zone: machine.zone,
+      subnets: [],
+      status: machineStatus(machine) ?? {
+        level: machine.kind === "node" ? "busy" : "good",
+        text: { node: "Not registered", client: "Client" }[machine.kind] ?? "No kubelet",
+      },
+    }));
+  return [...found.values(), ...others];
 }
 
 /**
- * The links that are not whole: `{key, ends, isCut, fault, via}` with names of nodes.
+ * Returns the degraded links as `{key, ends, isCut, fault, via}`, with the names of cards.
  *
- * Either end may tell it: one that is cut off from the API server cannot.  A link with `via` alone
- * is not used, though nothing was done to it by `podwire cut`.
+ * A link with only `via` has no fault, but the pod network routes around it.
  */
-export function badLinks(nodes) {
-  const names = new Map();
-  for (const { metadata, status } of nodes) {
-    const own = status?.addresses?.find(({ type }) => type === "InternalIP")?.address;
-    if (own) names.set(own, metadata.name);
-  }
+export function badLinks(cards, nodes, { faults }) {
   const links = new Map();
+  const update = (one, other, change) => {
+    const ends = [one, other].sort();
+    const key = ends.join(" ");
+    const known = links.get(key) ?? { key, ends, isCut: false, fault: "", via: "" };
+    links.set(key, { ...known, ...change(known) });
+  };
+  for (const { kind, targets, machines, others, loss, port, description } of faults) {
+    if (kind || targets) continue;
+    const [near, far] = [new Set(machines), new Set(others)];
+    const ends = cards.filter(({ machine }) => (far.size ? far.has(machine) : !near.has(machine)));
+    for (const one of cards.filter(({ machine }) => near.has(machine))) {
+      for (const other of links.size < MAX_LINKS ? ends : []) {
+        update(one.name, other.name, ({ isCut, fault }) => ({
+          isCut: isCut || (loss === 100 && !port),
+          fault: fault ? `${fault}; ${description}` : description,
+        }));
+      }
+    }
+  }
+  const names = new Map(cards.map(({ address, name }) => [address, name]));
   for (const { metadata } of nodes) {
-    for (const [address, { fault = "", loss = 0, via }] of Object.entries(
-      parse(metadata.annotations?.[LINKS]),
-    )) {
-      const other = names.get(address);
-      if (!other) continue;
-      const ends = [metadata.name, other].sort();
-      const key = ends.join(" ");
-      const known = links.get(key) ?? { key, ends, isCut: false, fault: "", via: "" };
-      links.set(key, {
-        ...known,
-        isCut: known.isCut || loss === 100,
-        fault: known.fault || fault,
-        via: known.via || (names.get(via) ?? ""),
-      });
+    for (const [address, link] of Object.entries(parse(metadata.annotations?.[LINKS]))) {
+      if (names.has(address) && names.has(link?.via))
+        update(metadata.name, names.get(address), () => ({ via: names.get(link.via) }));
     }
   }
   return [...links.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+}
+
+/** Returns the summary of the map; it says "healthy" only if nothing is wrong. */
+export function summary(cards, links, { machines, faults }) {
+  const nodes = cards.filter(({ pods }) => pods);
+  const clients = machines.filter(({ kind }) => kind === "client");
+  const stopped = new Set(machines.filter(machineStatus).map(({ name }) => name));
+  const notReady = nodes.filter(
+    ({ status, machine }) => status.level === "bad" && !stopped.has(machine),
+  );
+  const atLeast = links.length >= MAX_LINKS ? "at least " : "";
+  const problems = [
+    stopped.size && `${counted(stopped.size, "machine")} not running`,
+    notReady.length && `${notReady.length} not ready`,
+    faults.length && counted(faults.length, "active fault"),
+    links.length && atLeast + counted(links.length, "degraded link"),
+  ].filter(Boolean);
+  return [
+    counted(nodes.length, "node"),
+    ...(clients.length ? [counted(clients.length, "client")] : []),
+    ...(problems.length ? problems : ["all links healthy"]),
+  ].join(", ");
 }
 
 function parse(text) {

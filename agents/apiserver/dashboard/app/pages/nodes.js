@@ -1,15 +1,18 @@
 // Nodes, and the view of one with its pods.
 
+import { follow } from "../api/collections.js";
 import { ALL, NODES, PODS, pathOf, pathOfSome } from "../api/kinds.js";
+import { TOPOLOGY } from "../api/topology.js";
 import { byName } from "../model/labels.js";
 import { countPods, nodeRow } from "../model/nodes.js";
 import { podRow } from "../model/pods.js";
 import { counted } from "../model/text.js";
+import { byAddress, machineStatus, withMachine } from "../model/topology.js";
 import { details, eventsOf, factsOf } from "../view/details.js";
 import { h } from "../view/elements.js";
 import { objectLink } from "../view/links.js";
 import { listing, liveTable } from "../view/listing.js";
-import { linesOf, stateMark, tags } from "../view/marks.js";
+import { linesOf, notice, stateMark, tags } from "../view/marks.js";
 import { Table } from "../view/table.js";
 import { since } from "../view/times.js";
 import { podColumns } from "./pods.js";
@@ -71,10 +74,11 @@ export function nodes([name, more], signal) {
   return listing({
     title: "Nodes",
     summary,
-    paths: [pathOf(NODES), pathOf(PODS)],
-    rows: (found, pods) => {
-      const counts = countPods(pods);
-      return found.map((each) => nodeRow(each, counts)).sort(byName);
+    paths: [pathOf(NODES), pathOf(PODS), TOPOLOGY],
+    rows: (found, pods, [topology]) => {
+      const [counts, machines] = [countPods(pods), byAddress(topology)];
+      const rows = found.map((each) => nodeRow(each, counts));
+      return rows.map((row) => withMachine(row, machines.get(row.address))).sort(byName);
     },
     columns,
     empty: "No nodes have joined.",
@@ -89,6 +93,19 @@ const conditionColumns = [
   { title: "Message", value: (row) => row.message ?? "" },
   { title: "Since", value: (row) => row.lastTransitionTime, draw: since, width: "5em" },
 ];
+
+/** Reports a machine that is not running; its Node stays Ready for a while. */
+function machineNotice(address, signal) {
+  const element = h("div", { "aria-live": "polite" });
+  const draw = () => {
+    const status = topology.value && machineStatus(byAddress(topology.value).get(address));
+    const text = status ? `Machine state: ${status.text}` : "";
+    if (element.textContent !== text) element.replaceChildren(text && notice(text, "bad"));
+  };
+  const topology = follow(TOPOLOGY, draw, signal);
+  draw();
+  return element;
+}
 
 function node(name, signal) {
   const conditions = new Table("Conditions", conditionColumns);
@@ -118,7 +135,8 @@ function node(name, signal) {
       conditions.update(
         (object.status.conditions ?? []).map((each) => ({ ...each, key: each.type })),
       ),
-    more: () => [
+    more: (object) => [
+      machineNotice(nodeRow(object, new Map()).address, signal),
       h("h2", {}, "Pods"),
       liveTable({
         caption: "Pods",

@@ -1,4 +1,4 @@
-// The map: a card for each node with its pods, and lines between them.
+// The map: a card for each machine, with its pods, and lines between them.
 
 import { placeNodes } from "../model/network.js";
 import { counted } from "../model/text.js";
@@ -10,7 +10,7 @@ const CARD = { width: 158, height: 90 };
 // There is room for so many dots; where a node has more pods, two rows of dots and their number.
 const MOST_DOTS = 33;
 const DOTS_BESIDE_NUMBER = 22;
-// With more nodes the lines of whole links would hide the others.
+// With more nodes the lines of healthy links would hide the others.
 const MOST_LINES = 16;
 
 /** Makes an element of SVG. */
@@ -36,7 +36,7 @@ export class NetworkMap {
     signal.addEventListener("abort", () => observer.disconnect());
   }
 
-  /** Shows nodes with their pods, and the links that are not whole. */
+  /** Shows the cards of `cardsOf` and the degraded links. */
   update(nodes, links) {
     [this.#nodes, this.#links] = [nodes, links];
     const names = new Set(nodes.map(({ name }) => name));
@@ -50,7 +50,7 @@ export class NetworkMap {
   }
 
   #draw(node) {
-    const value = JSON.stringify([node.status, node.subnets, node.pods]);
+    const value = JSON.stringify([node.status, node.subnets, node.pods, node.zone]);
     const known = this.#cards.get(node.name);
     if (known?.value === value) return;
     const element = known?.element ?? h("div", { class: "card" });
@@ -78,7 +78,14 @@ export class NetworkMap {
   }
 }
 
-function cardOf({ name, status, subnets, pods }) {
+function cardOf({ name, status, subnets, pods, zone, address }) {
+  const isBad = status.level === "bad";
+  const facts = [(!isBad && subnets.join(" ")) || status.text, zone].filter(Boolean).join(" · ");
+  const line = h("span", { class: "soft", title: facts }, facts);
+  if (!pods) {
+    const title = h("span", { class: `state ${status.level}` }, name);
+    return [title, line, h("span", { class: "soft" }, address)];
+  }
   const chosen = chosenNamespace();
   const hasNumber = pods.length > MOST_DOTS;
   const dots = pods.slice(0, hasNumber ? DOTS_BESIDE_NUMBER : MOST_DOTS).map((pod) =>
@@ -96,7 +103,7 @@ function cardOf({ name, status, subnets, pods }) {
       { class: `state ${status.level}`, href: addressOfView(["nodes", name]), title: status.text },
       name,
     ),
-    h("span", { class: "soft" }, subnets.join(" ") || status.text),
+    line,
     h(
       "span",
       { class: "dots" },
