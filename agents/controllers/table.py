@@ -62,6 +62,7 @@ CONTROLLERS: Final = (
     "endpointslicemirroring",
     "sctp",
     "loadbalancer",
+    "announcer",
     "ingress",
     "persistentvolume",
     "ephemeralvolume",

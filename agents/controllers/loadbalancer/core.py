@@ -1,7 +1,7 @@
-"""The address of a Service of type LoadBalancer; a reconciler.
+"""Allocates the address of a LoadBalancer Service from the cluster's pool.
 
-In place of a cloud's load balancer each such Service gets an address of the cluster's pool, where
-kube-proxy on all nodes answers.  One address belongs to one Service.
+Each address belongs to one Service.  kube-proxy accepts it on every node, and the controller
+``announcer`` elects the node that receives its traffic from outside the cluster.
 """
 
 from __future__ import annotations
@@ -10,24 +10,19 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
 
     Object = dict[str, Any]
 
 FAILED: Final = "SyncLoadBalancerFailed"
 # Another Service may have given its address back.
 AGAIN_S: Final = 30.0
-
-
-def addresses_of(service: Mapping[str, Any]) -> tuple[str, ...]:
-    """The addresses that a Service has from a load balancer."""
-    ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
-    return tuple(each["ip"] for each in ingress if each.get("ip"))
 
 
 def plan_address(

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.agents.controllers.loadbalancer.core import FAILED, addresses_of, plan_address
+from podwire.agents.controllers.loadbalancer.core import FAILED, plan_address
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.net.addr import Prefix

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from podwire.agents.controllers.loadbalancer.core import addresses_of, plan_address
+from podwire.agents.controllers.loadbalancer.core import plan_address
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
+from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.net.addr import Prefix
 
 Object = dict[str, Any]

@@ -1,0 +1,95 @@
+"""The election of the node that answers ARP for a LoadBalancer address."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+import pytest
+
+from podwire.agents.controllers.announcer.core import EXCLUDED, can_announce, plan_announcement
+from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
+from podwire.emulator.kube.client.announcements import announcing_node
+from podwire.emulator.net.addr import Prefix
+
+POOL = Prefix.parse("172.17.7.128/25")
+ADDRESS = "172.17.7.129"
+NODES = frozenset(("a", "b", "c"))
+FIRST, SECOND, THIRD = sorted(
+    NODES, key=lambda name: hashlib.sha256(f"{name}#{ADDRESS}".encode()).hexdigest()
+)
+FOREIGN = {"type": "Foreign", "status": "True"}
+
+
+def service(address: str = ADDRESS, **spec: Any) -> dict[str, Any]:
+    return {
+        "metadata": {"name": "web", "namespace": "default", "uid": "u", "resourceVersion": "7"},
+        "spec": {"type": "LoadBalancer", **spec},
+        "status": {"loadBalancer": {"ingress": [{"ip": address}]}, "conditions": [FOREIGN]},
+    }
+
+
+def reconcile(obj: dict[str, Any], nodes: frozenset[str] = NODES, **pods: dict[str, bool]) -> Plan:
+    """Plan for endpoints with these conditions on these nodes, and apply the patch to ``obj``."""
+    endpoints = [{"nodeName": node, "conditions": each} for node, each in pods.items()]
+    plan = plan_announcement(obj, [{"endpoints": endpoints}], nodes, POOL, 0)
+    for action in plan.actions:
+        if isinstance(action, Patch):
+            obj["status"] |= action.body["status"]
+    return plan
+
+
+def test_the_smallest_hash_wins_and_the_next_takes_over() -> None:
+    obj, pods = service(), {THIRD: {"ready": True}}
+    (event,) = [each for each in reconcile(obj, **pods).actions if isinstance(each, Emit)]
+    assert event.message == f'announcing from node "{FIRST}" with protocol "layer2"'
+    assert announcing_node(obj) == FIRST
+    assert reconcile(obj, **pods) == Plan()
+    reconcile(obj, NODES - {FIRST}, **pods)
+    assert announcing_node(obj) == SECOND
+
+
+@pytest.mark.parametrize(
+    ("conditions", "owner"),
+    [({}, SECOND), ({"ready": False}, THIRD), ({"ready": False, "serving": True}, SECOND)],
+)
+def test_a_local_service_needs_an_endpoint_on_the_node(
+    conditions: dict[str, bool], owner: str
+) -> None:
+    obj = service(externalTrafficPolicy="Local")
+    reconcile(obj, **{SECOND: conditions, THIRD: {"ready": True}})
+    assert announcing_node(obj) == owner
+
+
+def test_the_condition_explains_why_no_node_announces() -> None:
+    obj = service()
+    reconcile(obj, a={"ready": True})
+    reconcile(obj, a={"ready": False})
+    assert (announcing_node(obj), obj["status"]["conditions"][1]["reason"]) == ("", "NoEndpoints")
+    reconcile(obj, frozenset(), a={"ready": True})
+    assert (announcing_node(obj), obj["status"]["conditions"][1]["reason"]) == ("", "NoNodes")
+
+
+def test_other_services_are_not_announced() -> None:
+    assert reconcile(service("1.2.3.4"), a={}) == Plan()
+    assert reconcile(service(loadBalancerClass="example.org/lb"), a={}) == Plan()
+    obj = service()
+    reconcile(obj, a={})
+    obj["spec"]["type"] = "ClusterIP"
+    reconcile(obj, a={})
+    assert obj["status"]["conditions"] == [FOREIGN]
+
+
+@pytest.mark.parametrize(
+    ("conditions", "labels", "expected"),
+    [
+        ({"Ready": "True", "NetworkUnavailable": "False"}, {}, True),
+        ({"Ready": "Unknown"}, {}, False),
+        ({"Ready": "True", "NetworkUnavailable": "True"}, {}, False),
+        ({"Ready": "True"}, {EXCLUDED: ""}, False),
+    ],
+)
+def test_candidates(conditions: dict[str, str], labels: dict[str, str], expected: bool) -> None:
+    listed = [{"type": name, "status": status} for name, status in conditions.items()]
+    node = {"metadata": {"labels": labels}, "status": {"conditions": listed}}
+    assert can_announce(node) == expected
