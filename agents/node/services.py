@@ -16,6 +16,7 @@ from podwire.agents.node.joining import until_others_are_used
 from podwire.agents.node.kubelet import kubelet_config, node_annotations
 from podwire.agents.node.progress import Applied
 from podwire.agents.node.route_notices import RouteNotices
+from podwire.agents.node.speaker import Speaker
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
@@ -50,6 +51,9 @@ class Services:
         self._kernel = kernel
         self._uplink = uplink
         self._routes = RouteNotices(kernel.root.main, env)
+        self._speaker = Speaker(
+            config, kernel.root.device(config.machine.nic.name), platform.control
+        )
         self.processes = Processes()
         self.pods: NodeNetwork | None = None
         self.kubelet: Kubelet | None = None
@@ -112,6 +116,7 @@ class Services:
             if config.joins_last:
                 await until_others_are_used(config.kubeconfig_of("kubeadm"), uplink.servers)
             group.create_task(self._run_kubelet(pods), name="kubelet")
+            group.create_task(self._speaker.run(), name="node.speaker")
 
     def _daemon_env(self, name: str) -> RoleEnv:
         def ready(info: str) -> None:
@@ -197,6 +202,7 @@ class Services:
         self.kubelet = kubelet
         self.faults.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
+        kubelet.services.add_handler(self._speaker.service_changed)
 
     def _renew_pods(self, sandbox_ids: Iterable[str]) -> None:
         if self.kubelet is not None:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.client.announcements import addresses_of, announcing_node
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.stack.devices.base import Device
 
     Object = dict[str, Any]
@@ -24,18 +27,18 @@ REPEATS: Final = 4
 class Speaker:
     """Follows the Services' conditions; the addresses are on no interface."""
 
-    def __init__(self, node: str, nic: Device, on_change: Callable[[list[int]], None]) -> None:
-        """``node`` is the name of the Node; ``on_change`` gets all addresses that it announces."""
-        self._node = node
+    def __init__(self, config: NodeConfig, nic: Device, control: Connector) -> None:
+        self._config = config
         self._nic = nic
-        self._on_change = on_change
+        self._control = control
+        self._changed = asyncio.Event()
         self._by_service: dict[str, int] = {}
         self._repeats: dict[int, asyncio.TimerHandle] = {}
 
     def service_changed(self, event: str, old: Object | None, new: Object | None) -> None:
         """Handle an event of the Services' informer."""
         key, ip = key_of(new or old or {}), None
-        if new is not None and announcing_node(new) == self._node:
+        if new is not None and announcing_node(new) == self._config.kubernetes_name:
             ip = address_or_none(next(iter(addresses_of(new)), ""))
         former = self._by_service.get(key)
         if ip == former:
@@ -49,12 +52,24 @@ class Speaker:
             self._by_service[key] = ip
             self._nic.ns.arp.answer_for(self._nic, ip)
             self._announce(ip, REPEATS)
-        self._on_change(sorted(self._by_service.values()))
+        self._changed.set()
 
-    def close(self) -> None:
-        """Stop repeating announcements."""
-        for ip in list(self._repeats):
-            self._cancel(ip)
+    async def run(self) -> None:
+        """Report the announced addresses to the cluster's topology, until cancelled."""
+        try:
+            while await self._changed.wait():
+                self._changed.clear()
+                await self._report()
+        finally:
+            for ip in list(self._repeats):
+                self._cancel(ip)
+
+    async def _report(self) -> None:
+        address = str(self._config.control_socket.with_stem("supervisor"))
+        # A node that was started separately has no supervisor.
+        with contextlib.suppress(PodwireError, OSError):
+            async with SupervisorClient(address, self._control) as supervisor:
+                await supervisor.set_floating(self._config.name, [*self._by_service.values()])
 
     def _announce(self, ip: int, repeats: int) -> None:
         self._cancel(ip)

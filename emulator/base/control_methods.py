@@ -52,6 +52,7 @@ class SupervisorMethod(StrEnum):
     REMOVE_NODE = auto()
     LAPTOP = auto()
     TOPOLOGY_EVENTS = auto()
+    SET_FLOATING = auto()
     FAIL = auto()
     HEAL = auto()
     SET_FAULTS = auto()

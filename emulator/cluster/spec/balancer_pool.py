@@ -15,14 +15,20 @@ if TYPE_CHECKING:
 
 # Without a pool in the file it is the end of a node network that has four times as many addresses.
 DEFAULT_LENGTH: Final = 25
-# Whoever wants none writes this.
+# The value that disables the pool.
 NONE: Final = "none"
 
 
 def read_pool(
     fields: Fields, node_network: Prefix, machines: Collection[int], *, by_default: bool
 ) -> Prefix | None:
-    """Read ``loadBalancerPool``; ``machines`` are the addresses that machines have."""
+    """Read the pool and the mode; ``machines`` are the addresses that machines have."""
+    if fields.text("loadBalancerMode", "l2") == "bgp":
+        raise UsageError(
+            "loadBalancerMode: bgp is not emulated; use l2, or advertise the pool with Calico's "
+            "serviceLoadBalancerIPs"
+        )
+    fields.choice("loadBalancerMode", "l2", ("l2",))
     fields.declare("loadBalancerPool", pattern=f"{NONE}|{PREFIX_PATTERN}")
     if fields.text("loadBalancerPool", "") == NONE:
         return None

@@ -35,10 +35,14 @@ DESCRIPTIONS: Final = {
     "serviceCIDR": "The range of ClusterIPs, /28 or larger.",
     "nodePortRange": "The range of NodePorts, within 1024-65535.",
     "loadBalancerPool": (
-        "The address range for Services of type LoadBalancer, or `none`. Nodes and pods reach "
-        "these addresses directly; `podwire status` shows how to reach them from the host. In "
+        "The address range for Services of type LoadBalancer, or `none`. Nodes, pods and "
+        "clients reach these addresses; `podwire status` shows how to reach them from the host. In "
         "the `modern` era, the default is the last /25 of `nodeNetwork.cidr`, if that network "
         "is /23 or larger and no machine has an address in the /25."
+    ),
+    "loadBalancerMode": (
+        "How machines outside the cluster find the node behind a LoadBalancer address: `l2`, "
+        "by ARP, as with MetalLB's layer 2 mode."
     ),
     "nodeNetwork": "The emulated network that connects the nodes.",
     "nodeNetwork.cidr": "The range of node addresses.",

@@ -142,6 +142,7 @@ class Supervisor:
                 SupervisorMethod.HEAL: self._serve_heal,
                 SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
                 SupervisorMethod.SET_FAULTS: self._set_faults,
+                SupervisorMethod.SET_FLOATING: self.topology.set_floating,
                 **Joining(self, self._log).handlers,
             },
             self._log,

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.net import events
+from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, ProcessFault
 
 if TYPE_CHECKING:
@@ -50,7 +51,8 @@ class LiveTopology:
 
     def __init__(self, observe: Callable[[], Topology]) -> None:
         """``observe`` returns the current value."""
-        self._observe = observe
+        self._observe_machines = observe
+        self._floating: dict[int, str] = {}
         self._history: events.History | None = None
         self._published = asyncio.Event()
 
@@ -64,6 +66,21 @@ class LiveTopology:
         if self._history is not None:
             self._history.publish(self._observe())
             self._published.set()
+
+    async def set_floating(self, call: Call) -> None:
+        """Record the addresses that a machine announces; the latest claim of an address wins."""
+        machine = call.param("machine", str)
+        others = {ip: owner for ip, owner in self._floating.items() if owner != machine}
+        self._floating = others | {parse_ip(ip): machine for ip in call.param("addresses", list)}
+        self.update()
+
+    def _observe(self) -> Topology:
+        topology = self._observe_machines()
+        if not self._floating:
+            return topology
+        alive = {each.name for each in topology.machines if each.state in ("starting", "running")}
+        floating = sorted(pair for pair in self._floating.items() if pair[1] in alive)
+        return replace(topology, floating=tuple(floating))
 
     async def serve(self, call: Call) -> dict[str, Any]:
         """Wait for events after the version ``after``; without one, return a snapshot."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, cast
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.host.control.client import TypedClient
 from podwire.emulator.net import events
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,6 +36,11 @@ class SupervisorClient(TypedClient):
         """Wait for the events after a version (None: a snapshot); return the new one with them."""
         found = await self._call(SupervisorMethod.TOPOLOGY_EVENTS, after=after)
         return found["version"], [*map(events.from_json, found["events"])]
+
+    async def set_floating(self, machine: str, addresses: Sequence[int]) -> None:
+        """Report all LoadBalancer addresses for which a machine answers ARP."""
+        texts = [*map(format_ip, addresses)]
+        await self._call(SupervisorMethod.SET_FLOATING, machine=machine, addresses=texts)
 
     # Membership
 
