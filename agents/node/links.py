@@ -26,7 +26,7 @@ class Links:
     """The links between a node and all other machines."""
 
     def __init__(
-        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, outside: GatewayStack
+        self, config: NodeConfig, env: RoleEnv, eth0: Underlay, gateway: GatewayStack
     ) -> None:
         self._own = config.name
         self._own_ip = config.ip
@@ -34,7 +34,7 @@ class Links:
         self._servers = {relay.name for relay in config.relays}
         self._env = env
         self._eth0 = eth0
-        self._outside = outside
+        self._gateway = gateway
         self._machines = {relay.ip: relay.name for relay in config.relays}
         machines = (*config.nodes, *config.machines)
         self._machines |= {node.ip_number: node.name for node in machines}
@@ -129,11 +129,11 @@ class Links:
         self._impairments.clear()
         sent = received = None
         if faults or properties:
-            rng, gateway = self._env.rng, self._outside.own_addresses
+            rng, gateway = self._env.rng, self._gateway.own_addresses
             sent = LinkImpairments(self.outgoing, rng, gateway=gateway, answers=self.incoming)
             # Other nodes impair what they send; machines without a kernel cannot.
             received = LinkImpairments(self.incoming, rng, incoming=True)
-        self._eth0.impairments, self._outside.device.impairments = sent, received
+        self._eth0.impairments, self._gateway.device.impairments = sent, received
         self._changed()
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -20,6 +21,7 @@ from podwire.emulator.cluster.virtual.plan import ETCD_HOST
 from podwire.emulator.cluster.virtual.simulated import FIRST_NODE, start_nodes
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.sim.world import World, simulate
+from podwire.emulator.net.stack.devices.underlay import PROXY_DELAY_S
 from podwire.emulator.net.topology import mac_of
 from podwire.etcd.client import EtcdClient, Put
 from podwire.etcd.core.txn import MAX_TXN_OPS
@@ -87,7 +89,8 @@ def test_a_node_reaches_all_other_nodes_and_its_own_pods(tmp_path: Path, backend
         pods = [await first.add_pod() for _ in range(PODS)]
         remote = await second.add_pod()
 
-        # The absent nodes answer ARP, and their packets are taken from the wire.
+        # The switch answers ARP for the absent nodes, and their packets are captured.
+        nic.table.all_send_frames = False
         for number in absent:
             nic.peer_set(address(number), mac_of(address(number)))
         frames: list[bytes] = []
@@ -95,6 +98,7 @@ def test_a_node_reaches_all_other_nodes_and_its_own_pods(tmp_path: Path, backend
         sock = first.kernel.root.sockets.ping_open()
         for number in absent:
             sock.send(subnet(number).host(2), 1, b"")
+        await asyncio.sleep(2 * PROXY_DELAY_S)
         capture.close()
         sent_to = {frame[:6] for frame in frames if frame[12:14] == b"\x08\x00"}
         assert sent_to >= {mac_of(address(number)) for number in absent}

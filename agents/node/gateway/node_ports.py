@@ -43,7 +43,7 @@ class NodePorts:
 
     def __init__(
         self,
-        outside: StackNetwork,
+        gateway: StackNetwork,
         *,
         node_ip: str,
         host: str,
@@ -60,7 +60,7 @@ class NodePorts:
         self._guard = guard or Guard(log)
         self._is_node = is_node
         self._guarded: frozenset[tuple[str, int]] = frozenset()
-        self._outside = outside
+        self._gateway = gateway
         self._node_ip = node_ip
         self._host = host
         self._log = log
@@ -113,9 +113,9 @@ class NodePorts:
         """Open and close sockets until cancelled."""
         try:
             while True:
-                is_whole = all(key in self._listeners for key in self._wanted)
+                is_complete = all(key in self._listeners for key in self._wanted)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(None if is_whole else RETRY_S):
+                    async with asyncio.timeout(None if is_complete else RETRY_S):
                         await self._changed.wait()
                 self._changed.clear()
                 await self._apply()
@@ -163,7 +163,7 @@ class NodePorts:
         what = "the node's port"
         if protocol == "tcp":
             listener = self._guard.listen(self._host, real_port, what)
-            return await self._outside.loop.create_server(self._serve(port), sock=listener)
+            return await self._gateway.loop.create_server(self._serve(port), sock=listener)
         senders = self._guard.senders(self._host, real_port, what, self._is_node)
         return await self._open(protocol, port, self._host, real_port, senders)
 
@@ -171,7 +171,7 @@ class NodePorts:
         self, protocol: str, port: int, host: str, real_port: int, senders: Senders | None = None
     ) -> Listener:
         """Let clients of a real address reach a port of the node."""
-        loop = self._outside.loop
+        loop = self._gateway.loop
         if protocol == "tcp":
             early = self._early if host == self._host else None
             if early is not None and (opened := early.take(real_port)) is not None:
@@ -179,7 +179,7 @@ class NodePorts:
             return await loop.create_server(self._serve(port), host, real_port)
         if protocol == "udp":
             transport, _ = await loop.create_datagram_endpoint(
-                lambda: _UdpPort(self._outside, (self._node_ip, port), senders),
+                lambda: _UdpPort(self._gateway, (self._node_ip, port), senders),
                 local_addr=(host, real_port),
             )
             return transport
@@ -187,7 +187,7 @@ class NodePorts:
 
     def _serve(self, port: int) -> Callable[[], asyncio.Protocol]:
         return self._relays.factory(
-            lambda factory: self._outside.create_connection(factory, self._node_ip, port),
+            lambda factory: self._gateway.create_connection(factory, self._node_ip, port),
             f"nodePort {port}",
         )
 
@@ -196,9 +196,9 @@ class _UdpPort(asyncio.DatagramProtocol):
     """Gives each real client its own emulated socket, so that replies reach the right one."""
 
     def __init__(
-        self, outside: StackNetwork, target: tuple[str, int], senders: Senders | None
+        self, gateway: StackNetwork, target: tuple[str, int], senders: Senders | None
     ) -> None:
-        self._outside = outside
+        self._gateway = gateway
         self._target = target
         self._senders = senders
         self._clients: dict[tuple[str, int], _UdpClient] = {}
@@ -226,7 +226,7 @@ class _UdpPort(asyncio.DatagramProtocol):
         client.send(data)
 
     async def _dial(self, client: _UdpClient) -> None:
-        await self._outside.create_datagram_endpoint(lambda: client, remote_addr=self._target)
+        await self._gateway.create_datagram_endpoint(lambda: client, remote_addr=self._target)
 
     def connection_lost(self, exc: Exception | None) -> None:
         for dial in self._dials:

@@ -77,7 +77,7 @@ def _hold(port: int) -> socket.socket:
     sock = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        # Nobody reads it; Linux takes its least size.
+        # The socket is never read, so Linux's minimum size is enough.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 0)
         sock.bind(("0.0.0.0", port))
     except OSError:

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 PACKET_SOCKETS: Final = "/proc/net/packet"
-# To look takes some 30 µs, a fifth of what a super-segment takes.
+# A check takes about 30 µs, a fifth of the time for a GSO packet.
 LOOK_EVERY_S: Final = 0.01
 # ETH_P_ALL and ETH_P_IP; any device and lo.
 _PROTOCOLS: Final = (b"0003", b"0800")
@@ -31,7 +31,7 @@ class Sniffers:
         self._are_there = False
 
     def are_there(self) -> bool:
-        """False where the system does not tell."""
+        """Return False if the system does not report captures."""
         if (now := self._clock()) >= self._good_until:
             self._good_until = now + LOOK_EVERY_S
             try:

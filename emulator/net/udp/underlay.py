@@ -42,7 +42,7 @@ SOURCE_PORT_TRIES: Final = 100
 # iteration cannot send meanwhile.
 MAX_RECEIVES_PER_TURN: Final = 64
 MAX_BYTES_PER_TURN: Final = 128 * 1024
-# After a pause of so many seconds a packet leaves at once; those that follow it leave together, at
+# After this many idle seconds a packet leaves immediately; the following ones leave together, at
 # the end of the loop's iteration.
 IDLE_S: Final = 0.001
 # GSO_MARK, with which neither VXLAN nor IPv4 begins, and the segment size.
