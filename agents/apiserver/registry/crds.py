@@ -12,6 +12,7 @@ from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.definitions import common_fields, metadata_types, shapes
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery import jsonpath
+from podwire.emulator.kube.apimachinery.cel.strategy import with_rules
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
 from podwire.emulator.kube.apimachinery.objects import (
     copy_json,
@@ -28,7 +29,7 @@ from podwire.emulator.kube.apimachinery.resources import (
     ResourceType,
     Strategy,
 )
-from podwire.emulator.kube.apimachinery.schema.rules import has_rules, with_rules
+from podwire.emulator.kube.apimachinery.schema.rules import has_rules
 from podwire.emulator.kube.apimachinery.schema.shapes import schema_shapes
 from podwire.emulator.kube.apimachinery.schema.structural import (
     fill_in,

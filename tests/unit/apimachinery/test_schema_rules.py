@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from podwire.emulator.kube.apimachinery.cel.strategy import with_rules
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.definitionschema import check_schema
 from podwire.emulator.kube.apimachinery.resources import Strategy
-from podwire.emulator.kube.apimachinery.schema.rules import with_rules
 from podwire.emulator.kube.apimachinery.schema.structural import validate
 
 Obj = dict[str, Any]
