@@ -114,7 +114,7 @@ class _InsideClient(RestClient):
         resource_version: str = "",
         page: int = LIST_PAGE,
     ) -> ObjectList:
-        """See RestClient; the list is always the newest, and one piece."""
+        """See RestClient; the list is always current, and is not paginated."""
         if self._aggregation.find(resource.group, resource.version) is not None:
             theirs = await super().list(
                 resource,
@@ -219,7 +219,7 @@ async def _with_metadata(batches: AsyncIterator[WatchBatch]) -> AsyncIterator[Wa
 
 
 def _has_metadata(obj: Obj) -> bool:
-    """Whether an object of another server has what controllers need of each."""
+    """Return whether an extension server's object has the name and UID that controllers need."""
     metadata = obj.get("metadata")
     return isinstance(metadata, dict) and bool(metadata.get("name") and metadata.get("uid"))
 

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
-# A request that holds the event loop for longer is named in the log.
+# A request that blocks the event loop for longer is logged.
 MAX_STALL_S: Final = 0.25
 # What system:public-info-viewer may read.
 _PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
@@ -147,7 +147,7 @@ class ApiServer:
         return response
 
     def _unexpected(self, request: Request, error: Exception) -> StatusError:
-        """One bad request must not end the server."""
+        """Log an unexpected exception, and return the error for the client."""
         text = f"{type(error).__name__}: {error}"
         if is_exhausted(error):
             self._log.error("%s %s failed: %s", request.method, request.target, text)
@@ -279,7 +279,7 @@ class ApiServer:
         return await self._object(call) if name else await self._collection(call)
 
     async def _connect(self, call: Call) -> None:
-        """Ask whether somebody may reach into a pod, service or node."""
+        """Run admission for a connection to a pod, Service or node."""
         known = call.resource.subresource(call.subresource)
         assert known is not None, "the caller has looked for it"
         options = {"kind": known.kind, "apiVersion": "v1", **call.query}
@@ -378,7 +378,7 @@ def _require_public(request: Request) -> None:
 def _recording_user(
     resource: ResourceType, note: Callable[[Obj, Obj], None], user: Obj
 ) -> ResourceType:
-    """A resource whose new objects say who has asked for them."""
+    """Return a variant of the resource that records the requesting user in new objects."""
     prepare = resource.strategy.prepare_for_create
 
     def prepare_for_create(obj: Obj) -> None:

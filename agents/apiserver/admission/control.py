@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Obj
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
-    # (user, attributes of SubjectAccessReview) → whether he may, and why.
+    # (user, attributes of SubjectAccessReview) → whether it is allowed, and why.
     Authorize = Callable[[UserInfo, dict[str, str]], tuple[bool, str]]
     Do = Callable[[Callable[[], Obj | None]], Awaitable[Any]]
 
@@ -57,7 +57,7 @@ _PODS_CHECKED: Final = 3000  # of a namespace whose level changes (defaultNamesp
 
 
 class AdmissionControl:
-    """Asks everybody who may change or refuse a request."""
+    """Runs the plug-ins that may mutate or reject a request."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class AdmissionControl:
         return bool(self._cache.bucket(directory).entries)
 
     def concerns(self, resource: ResourceType, namespace: str) -> bool:
-        """Whether there is anything to ask about changes of a resource."""
+        """Return whether any plug-in may apply to writes of a resource."""
         if resource.group == GROUP:
             return False
         for directory in (MUTATING, VALIDATING, BINDINGS, MUTATING_BINDINGS):
@@ -96,7 +96,7 @@ class AdmissionControl:
         return self._is_secured(resource, namespace)
 
     def _is_secured(self, resource: ResourceType, namespace: str) -> bool:
-        """Whether Pod Security Standards count for it."""
+        """Return whether Pod Security Standards apply to a resource."""
         kind = resource.group_resource
         if kind == "namespaces":
             return True
@@ -132,7 +132,7 @@ class AdmissionControl:
     async def admit_subresource(
         self, call: Call, operation: str, obj: Obj, old: Obj | None = None
     ) -> RequestInfo:
-        """Ask about a request to a subresource with a kind of its own, and change it in place."""
+        """Run admission for a subresource with a separate kind; mutates ``obj`` in place."""
         request_info = call.request_info(
             "CreateOptions" if operation != "UPDATE" else "UpdateOptions"
         )
@@ -155,7 +155,7 @@ class AdmissionControl:
         return request_info
 
     async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Obj:
-        """The new object as it will be stored; StatusError if somebody refuses it.
+        """The new object as it will be stored; StatusError if a plug-in rejects it.
 
         One that ``is_changed`` comes from ``mutate_invalid``.
         """
@@ -173,7 +173,7 @@ class AdmissionControl:
         return obj
 
     async def _changed(self, request: AdmissionRequest) -> Obj | None:
-        """A new object with what others want of it, valid; None if they leave it as it is."""
+        """Return the mutated and validated new object, or None if no plug-in changed it."""
         obj = request.obj or {}
         patched = await self.mutate(request._replace(obj=_as_sent(obj)))
         if patched is not None:
@@ -204,7 +204,7 @@ class AdmissionControl:
         except errors.StatusError as error:
             if error.code != 422:
                 raise
-            # As with new objects, others may mend it.
+            # As with new objects, a mutation may make it valid.
             invalid = error
             kind = {"kind": request.resource.kind, "apiVersion": request.resource.group_version}
             request = request._replace(obj={**await do(partial(change, copy_json(old))), **kind})
@@ -217,7 +217,7 @@ class AdmissionControl:
         return new
 
     async def mutate(self, request: AdmissionRequest) -> Obj | None:
-        """The object as policies, then webhooks want it; None if it stays as it is."""
+        """Apply mutating policies, then webhooks; return None if the object is unchanged."""
         has_policies, has_hooks = self._has(MUTATING_BINDINGS), self._has(MUTATING)
         if request.is_exempt or not (has_policies or has_hooks):
             return None
@@ -235,7 +235,7 @@ class AdmissionControl:
         return None if request.obj == first else request.obj
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Ask whoever may refuse the request; StatusError if somebody does."""
+        """Run the validating plug-ins; raises StatusError if one rejects the request."""
         if request.is_exempt:
             return
         if request.operation in ("CREATE", "UPDATE") and request.obj is not None:
@@ -265,7 +265,7 @@ class AdmissionControl:
         if version == resource.version:
             return None
         other = self._registry.find(resource.group, version, resource.plural)
-        # What a webhook converts is judged as it was sent.
+        # What a webhook converts is validated as it was sent.
         return other if other is None or other.prepare is None else None
 
     def converted(self, request: AdmissionRequest, obj: Obj | None, version: str) -> Obj | None:
@@ -276,7 +276,7 @@ class AdmissionControl:
         return from_storage(other, to_storage(request.resource, obj))
 
     def restored(self, request: AdmissionRequest, obj: Obj, version: str) -> Obj:
-        """The opposite."""
+        """Undo ``converted``."""
         other = self._other(request, version)
         if other is None or obj.get("kind") != request.resource.kind:
             return obj
@@ -355,7 +355,7 @@ class AdmissionControl:
             )
 
     def _secure_namespace(self, request: AdmissionRequest) -> None:
-        """Refuse wrong labels, and warn of pods that a new level would refuse."""
+        """Reject invalid labels, and warn of pods that a new level would reject."""
         from podwire.emulator.kube.apimachinery import fielderrors as fe
 
         limits, wrong = podsecurity.limits_of(dig(request.obj, "metadata", "labels"))

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     Handle = Callable[[Request, UserInfo], Awaitable[web.StreamResponse]]
 
 NAMESPACE: Final = "kube-node-lease"
-# A connection without a line for so long is closed; the kubelet makes another.
+# A connection is closed after this idle time; the kubelet reconnects.
 MAX_SILENCE_S: Final = 300.0
 MICRO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 
@@ -55,7 +55,7 @@ def renewed(lease: Obj, patch: Any) -> Obj | None:
 
 
 class Heartbeats:
-    """Serves them; a line may have 64 KiB."""
+    """Serves heartbeat connections; a line is limited to 64 KiB."""
 
     def __init__(
         self,
@@ -71,7 +71,7 @@ class Heartbeats:
         self._connections: set[asyncio.StreamWriter] = set()
 
     def close(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         for writer in self._connections:
             writer.close()
 
@@ -82,7 +82,7 @@ class Heartbeats:
             raise bad_request(f"heartbeats require a GET request to {LEASES_OF_NODES}NODE")
         async with taken_over(request.connection, UPGRADED) as (reader, writer):
             self._connections.add(writer)
-            # The kubelet tries the usual way then, which tells it what is wrong.
+            # The kubelet then falls back to a regular PATCH, which reports the error.
             with contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError, StatusError):
                 try:
                     while await self._renew(request, name, await _line(reader)):

@@ -57,9 +57,9 @@ class Rest:
     async def admit_subresource(
         self, call: Call, operation: str, obj: Obj, old: Obj | None = None
     ) -> RequestInfo | None:
-        """Ask webhooks and policies about a request to a subresource with a kind of its own.
+        """Run admission for a subresource whose kind differs from its parent's.
 
-        They may change ``obj``.
+        Admission may modify ``obj``.
         """
         control = self.objects.admission
         return (
@@ -171,7 +171,7 @@ class Rest:
     async def _respond(
         self, call: Call, form: Form, out: Obj, warnings: Iterable[str], status: int = 200
     ) -> web.StreamResponse:
-        """The answer to a write: the object as it is now."""
+        """Return the response to a write, with the stored object."""
         media = form.content_type
         entry = self.objects.writer.written(call.resource, out)
         stored = None if entry is None else form.stored(entry)
