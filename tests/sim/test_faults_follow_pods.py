@@ -1,4 +1,4 @@
-"""Faults on workloads, Services and selectors follow their pods; link MTUs; zones."""
+"""Faults on workloads, Services and selectors follow their pods; link MTUs."""
 
 from __future__ import annotations
 
@@ -57,6 +57,7 @@ async def test_a_fault_follows_its_target(podwire_cluster: Cluster) -> None:
         await start(cluster, pod("new", "node-2", first, app="web"))
         await asyncio.sleep(2)
         assert "time=50" in await cluster.logs("new")
+        assert "default/peer ↔ app=web delays" in str(await cluster.trace("new", "peer"))
 
     await cluster.apply(service("web", "web"))
     async with cluster.cut("peer", "deploy/web"):
@@ -112,6 +113,8 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
             True,
             False,
         ]
+        shown = "node-0 ↔ node-1 drops packets larger than 1200 bytes (MTU)"
+        assert [shown in str(await cluster.trace("a", each)) for each in "bc"] == [True, False]
 
     # An unrelated pod inherits the address.
     async with cluster.cut("a", "b"):

@@ -8,6 +8,7 @@ both.  Each part has a version, because messages can overtake each other.
 from __future__ import annotations
 
 import functools
+import itertools
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery import labels
@@ -16,8 +17,10 @@ from podwire.emulator.net.faults import (
     POD,
     SELECTOR,
     SERVICE,
+    LinkFault,
     Target,
     from_json,
+    machine,
     pod_links,
     to_json,
 )
@@ -127,6 +130,21 @@ class FaultState:
         """Return the members of all machines, by address."""
         reports = sorted(self.reports.values(), key=lambda report: report.version)
         return {member.address: member for report in reports for member in report.members}
+
+    def on_path(self, names: Iterable[str], addresses: Iterable[str]) -> list[LinkFault]:
+        """Return the link faults between these machines, or between these addresses."""
+        members, unknown = self.members(), Member("", "", ())
+        hosts = [machine(name) for name in {*names}]
+        pods = [{*members.get(address, unknown).targets} for address in {*addresses}]
+        return [
+            fault
+            for fault in self.faults
+            if isinstance(fault, LinkFault)
+            and any(
+                fault.affects(*pair)
+                for pair in itertools.permutations(pods if fault.involves_pods else hosts, 2)
+            )
+        ]
 
     @property
     def active(self) -> tuple[ActiveFault, ...]:

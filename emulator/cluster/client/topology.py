@@ -28,7 +28,7 @@ async def active_faults(status: dict[str, Any]) -> Sequence[ActiveFault]:
         return ()
     from podwire.emulator.cluster.client.faults import injector_of
 
-    return await injector_of(status).active()
+    return (await injector_of(status).state()).active
 
 
 async def follow(supervisor: SupervisorClient) -> AsyncGenerator[events.Event]:

@@ -34,8 +34,9 @@ from podwire.emulator.net.faults import SLOW, ProcessFault
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterable, Iterator, Mapping
 
+    from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.node_messages import Namespace, PlannedProbe, Step
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.faults import Fault
@@ -132,11 +133,10 @@ async def trace(
                 for node in machines_of(status)
                 if node["name"] not in silent
             }
-            faults = injector_of(status).faults()
-            traced = await follow(
-                client, status, ends, names, nodes, silent, faults, udp, timeout_s
+            injector = injector_of(status)
+            return await follow(
+                client, status, ends, names, nodes, silent, injector, udp, timeout_s
             )
-    return traced
 
 
 class _NoApi:
@@ -173,7 +173,7 @@ async def follow(
     names: dict[str, str],
     nodes: Mapping[str, NodeClient],
     silent: Mapping[str, str],
-    faults: Sequence[Fault],
+    injector: Injector,
     udp: bool,
     timeout_s: float,
 ) -> Traced:
@@ -198,6 +198,11 @@ async def follow(
         if space["name"] != "root" and ip in names
     }
     steps = sorted((step for part in collected for step in part), key=lambda step: step["at"])
+    faults = injector.faults()
+    # The probe is small and alone, so most impairments leave no step.
+    passed = {begin.ip, end.ip, *(addresses_of(steps) & names.keys())}
+    crossed = (await injector.state()).on_path((step["node"] for step in steps), passed)
+    impaired = [f"{each} (podwire heal)" for each in crossed if each.impairment.loss < 100]
     cause = ""
     if not answer["ok"]:
         by_ip = {node["ip"]: silent.get(node["name"], "") for node in machines_of(status)}
@@ -225,7 +230,7 @@ async def follow(
         pods,
         {**answer, "cause": cause},
         hidden,
-        tuple(_unseen_faults(faults)),
+        (*impaired, *_unseen_faults(faults)),
     )
 
 

@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from podwire.agents.node.fault_store import Faults, FaultStore
     from podwire.emulator.cluster.faults.targets import ListObjects
     from podwire.emulator.net.faults import Fault, Impairment
-    from podwire.emulator.net.topology import ActiveFault
 
 SERVERS: Final = ("controlplane", "etcd")
 PERCENTAGES: Final = ("loss", "duplicate", "reorder", "corrupt")
@@ -114,13 +113,13 @@ class Injector:
         """Return all faults: those of links and programs, then those of machines."""
         return (*self._store.read()[1], *self._failed.values())
 
-    async def active(self) -> tuple[ActiveFault, ...]:
-        """Return the faults of links and programs, with the pods that they affect."""
+    async def state(self) -> FaultState:
+        """Return the faults of links and programs, and the addresses that their targets have."""
         state = FaultState()
         state.merge(faults_message(*self._store.read()))
         if pod_links(state.faults):
             state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
-        return state.active
+        return state
 
     # Planning
 

@@ -1,4 +1,4 @@
-"""The network between simulated hosts: reachability, latency, loss."""
+"""The network between simulated hosts: their sockets, and the link faults between them."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ class Fabric:
         return self._quality.get((source.name, destination.name), self.default)
 
     def partition(self, ones: Iterable[SimHost], others: Iterable[SimHost]) -> None:
-        """Cut every link between two groups: streams hold their bytes, datagrams are lost."""
+        """Add a ``LinkFault`` between two groups: streams hold their bytes, datagrams are lost."""
         near, far = ([host.name for host in side] for side in (ones, others))
         if far:
             self._partitions.append(LinkFault(machines(*near), machines(*far)))

@@ -211,14 +211,16 @@ class Simulated(Machines):
         failed = self._known().failed.active
         silent = {name: each.with_remedy() for name, each in failed.items() if each.kind != SLOW}
         names = await pod_names(api)
-        faults, timeout_s = self._known().injector(api).faults(), DEFAULT_TIMEOUT_S
+        injector, timeout_s = self._known().injector(api), DEFAULT_TIMEOUT_S
         async with contextlib.AsyncExitStack() as stack:
             controls = {
                 node.name: await stack.enter_async_context(self._control(node))
                 for node in nodes
                 if node.name not in silent
             }
-            return await follow(api, status, ends, names, controls, silent, faults, udp, timeout_s)
+            return await follow(
+                api, status, ends, names, controls, silent, injector, udp, timeout_s
+            )
 
     async def injector(self, api: RestClient) -> Injector:
         """See ``Machines``."""
