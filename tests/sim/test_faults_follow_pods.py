@@ -1,13 +1,18 @@
-"""Faults on workloads, Services and selectors follow their pods; link MTUs."""
+"""Faults on workloads, Services and selectors follow their pods; link MTUs; zones."""
 
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
+import podwire
+
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from podwire import Cluster
 
 SLEEP = ["sleep", "86400"]
@@ -105,6 +110,9 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
     async with cluster.cut("a", "node-1"):
         assert [await pings(cluster, "a", each) for each in (node_ip, b, c)] == [False, False, True]
         assert await pings(cluster, "node-0", b)
+    for far, passes in (("controlplane", False), ("node-0", True)):
+        async with cluster.cut("a", far, one_way=True):
+            assert (await cluster.trace("a", "kubernetes:443")).delivered == passes
 
     # IP in IP adds 20 bytes to the 28 of a ping.
     async with cluster.schedule([{"impair": ["node-0", "node-1"], "mtu": 1200}]):
@@ -139,3 +147,37 @@ async def test_pods_nodes_and_mtus(podwire_cluster: Cluster) -> None:
     assert not (
         await cluster.exec("a", "nslookup", "kubernetes.default.svc.cluster.local")
     ).exit_code
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("network", ["weave", "gossip"])
+def test_workloads_and_the_delay_between_zones(network: str, tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(
+        "apiVersion: podwire.dev/v1alpha1\nkind: Cluster\nnodes: 2\nzones: {count: 2, delay: 10ms}"
+    )
+
+    async def scenario() -> None:
+        async with podwire.Cluster(file, network=network, time="virtual", dns=False) as cluster:
+            await start(cluster, pod("peer", "node-0"))
+            for kind in ("StatefulSet", "DaemonSet"):
+                await cluster.apply(workload(kind, kind.lower(), "node-1"))
+                await cluster.wait(f"{kind.lower()}/{kind.lower()}")
+
+            async def round_trip_ms() -> int:
+                address = (await cluster.get("pod/statefulset-0"))["status"]["podIP"]
+                done = await cluster.exec("peer", "ping", "-c", "3", address)
+                return round(float(re.findall(r"time=([\d.]+)", done.stdout)[-1]) / 10) * 10
+
+            async with (
+                cluster.impair("node-0", "node-1", delay=0.02),
+                cluster.impair("node-0", "node-1", loss=1e-9),
+                cluster.impair("peer", "sts/statefulset", delay=0.1),
+                cluster.cut("peer", "ds/daemonset"),
+            ):
+                await cluster.delete("pod/statefulset-0")
+                await asyncio.sleep(10)
+                assert await round_trip_ms() == 260
+            assert await round_trip_ms() == 20
+
+    podwire.run(scenario, time="virtual")
