@@ -130,7 +130,8 @@ def main(argv: Sequence[str] | None = None) -> None:
 
     batch = frames(net, udp_packets("10.2.2.2", "10.2.3.2"))
     size = len(batch) // BATCH
-    net.ping(root, "10.2.3.1")
+    for neighbour in ("10.2.2.1", "10.2.3.1"):  # resolve both by ARP
+        net.ping(root, neighbour)
     cache = net.kernels[0].flows
 
     def forward() -> None:

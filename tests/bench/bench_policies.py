@@ -130,7 +130,7 @@ def run(net: CalicoSegment, pod, title: str, seconds: float) -> None:
     measure(f"{title}: slow path, tunnel to pod", seconds, 1, slowly)
     measure(f"{title}: flow cache, tunnel to pod", seconds, BATCH, receive)
     measure(f"{title}: flow cache, pod to tunnel, one by one", seconds, 1, send)
-    assert pod.sockets.packets, "nothing arrived"
+    assert pod.delivery.packets, "nothing arrived"
 
 
 if __name__ == "__main__":
