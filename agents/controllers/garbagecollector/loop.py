@@ -13,6 +13,7 @@ from podwire.agents.controllers.garbagecollector.core import (
     unknown_owners,
 )
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.status import no_such_path
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import uid_of
 from podwire.emulator.kube.client.resource import EVENTS
@@ -106,7 +107,8 @@ class GarbageLoop:
         try:
             found = await self._context.client.get(resource, namespace, owner.name)
         except ApiError as error:
-            if not error.is_not_found:
+            # An API that was removed after discovery returns 404, too, though the owner may exist.
+            if not error.is_not_found or error.message == no_such_path().message:
                 raise
         else:
             if uid_of(found) == owner.uid:
