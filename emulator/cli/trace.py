@@ -8,7 +8,10 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.tracing import DEFAULT_TIMEOUT_S, trace
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
@@ -60,14 +63,20 @@ def run(args: argparse.Namespace) -> int:
 async def _run(args: argparse.Namespace) -> int:
     if not 0 < args.timeout < math.inf:
         raise UsageError(f"--timeout must be a positive number of seconds, got {args.timeout:g}")
-    traced = await trace(
-        await fetch_status(args),
-        args.source,
-        args.target,
-        namespace=args.namespace,
-        udp=args.udp,
-        timeout_s=args.timeout,
-    )
+    status = await fetch_status(args)
+    async with RestClient(
+        KubeConfig.from_file(status["kubeconfig"]), user_agent="podwire-trace"
+    ) as api:
+        traced = await trace(
+            api,
+            status,
+            injector_of(status),
+            args.source,
+            args.target,
+            namespace=args.namespace,
+            udp=args.udp,
+            timeout_s=args.timeout,
+        )
     print(_as_json(traced) if args.output == "json" else traced.text(verbose=args.verbose))
     return 0 if traced.answer["ok"] else 1
 

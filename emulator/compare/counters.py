@@ -6,9 +6,7 @@ as nobody pings.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
-
-from podwire.emulator.compare.cluster import Traffic
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -16,6 +14,13 @@ if TYPE_CHECKING:
 ETCD: Final = "etcd"
 _SENT: Final = "-A OUTPUT -o eth0 -c "
 _FROM_ETCD: Final = "-A PREROUTING -i eth0 -p tcp -m tcp --sport "
+
+
+class Traffic(NamedTuple):
+    """What a machine has sent for its pod network, without the packets of pods."""
+
+    octets: int
+    packets: int
 
 
 def rules(api_port: int, etcd_port: int) -> Sequence[Sequence[str]]:

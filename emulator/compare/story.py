@@ -101,7 +101,7 @@ async def play(cluster: Cluster, pace: Pace, tell: Callable[[str], None]) -> Val
     here, there = await cluster.add_pod(others[0]), await cluster.add_pod(others[1])
     await story.reached(others, here)
     await story.reached(others, there)
-    await cluster.sleep(pace.settle_s)
+    await asyncio.sleep(pace.settle_s)
     tell("a node starts")
     since = cluster.now()
     await cluster.start(last)
@@ -155,7 +155,7 @@ class _Story:
                 passed = cluster.now() - since
                 if passed > limit_s:
                     return math.inf
-                await cluster.sleep(max(self._pace.look_s, passed * INEXACT))
+                await asyncio.sleep(max(self._pace.look_s, passed * INEXACT))
             return cluster.now() - since
 
         return list(await asyncio.gather(*map(one, nodes)))
@@ -178,7 +178,7 @@ class _Story:
         """When each node stopped to send packets to a pod that is gone with its node or block."""
 
         async def is_forgotten(node: str) -> bool:
-            return not await self._cluster.has_way(node, pod)
+            return not await self._cluster.has_route(node, pod)
 
         return await self._all(nodes, is_forgotten, since, limit_s or self._pace.death_s)
 
@@ -186,7 +186,7 @@ class _Story:
         """Add pods to a node until the block of its newest one is full."""
         while int(pod.ip.rpartition(".")[2]) % BLOCK_SIZE != BLOCK_SIZE - 1:
             pod = await self._cluster.add_pod(pod.node)
-        await self._cluster.sleep(PAUSE_S)
+        await asyncio.sleep(PAUSE_S)
 
     async def new_block(self, newest: Pod) -> tuple[list[float], Pod]:
         """See when a pod in a node's next block is reached, and return that pod, too."""
@@ -202,7 +202,7 @@ class _Story:
         await self._fill_block(newest)
         since, before = cluster.now(), await cluster.traffic()
         pod = await cluster.add_pod(newest.node)
-        await cluster.sleep(self._pace.watch_s)
+        await asyncio.sleep(self._pace.watch_s)
         after, passed = await cluster.traffic(), cluster.now() - since
         octets = sum(after[name].octets - before[name].octets for name in before)
         packets = sum(after[name].packets - before[name].packets for name in before)
@@ -226,7 +226,7 @@ class _Story:
         end = since + UNUSED_S
         while await cluster.announces(pod) and cluster.now() < end:
             since = cluster.now()
-            await cluster.sleep(self._pace.look_s)
+            await asyncio.sleep(self._pace.look_s)
         others = [node for node in cluster.nodes if node != pod.node]
         return {"withdrawn": await self.forgotten(others, pod, since, self._pace.change_s)}
 
@@ -240,9 +240,9 @@ class _Story:
     async def idle(self) -> Values:
         """What machines send while nothing happens."""
         seconds = self._pace.idle_s
-        await self._cluster.sleep(self._pace.settle_s)
+        await asyncio.sleep(self._pace.settle_s)
         before = await self._cluster.traffic()
-        await self._cluster.sleep(seconds)
+        await asyncio.sleep(seconds)
         after = await self._cluster.traffic()
         return {
             "octets": [(after[name].octets - before[name].octets) / seconds for name in before],
@@ -252,7 +252,7 @@ class _Story:
     async def broken_link(self, here: Pod, there: Pod) -> Values:
         """Ping over a link that breaks and heals."""
         cluster = self._cluster
-        await cluster.cut(here.node, there.node)
+        await cluster.partition(here.node, there.node)
         answered = await self._pings(here, there, self._pace.break_s)
         await cluster.heal()
         healed = await self._pings(here, there, HEAL_S, until_answered=True)
@@ -272,7 +272,7 @@ class _Story:
         while cluster.now() < end and not (until_answered and answers and answers[-1]):
             at = cluster.now()
             answers.append(await cluster.ping(here, there.ip, PING_TIMEOUT_S))
-            await cluster.sleep(max(0.0, at + PING_EVERY_S - cluster.now()))
+            await asyncio.sleep(max(0.0, at + PING_EVERY_S - cluster.now()))
         return answers
 
 

@@ -1,36 +1,45 @@
-"""The story in virtual time: the same agents, deterministic by a seed."""
+"""Runs the scenario in virtual time: the same agents, deterministic for a seed.
+
+To scale to 1,000 nodes, the nodes run only their pod network, without kubelet and kube-proxy.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import shutil
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
 
-from podwire.agents.node.fault_store import distribute
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.spec.plan import API_PORT, ETCD_PORT
-from podwire.emulator.cluster.virtual.plan import ETCD_HOST
+from podwire.emulator.cluster.faults.injector import Injector
+from podwire.emulator.cluster.supervisor.role_state import RoleState
+from podwire.emulator.cluster.supervisor.status_document import status_document
+from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.simulated import start_nodes
-from podwire.emulator.compare import counters
-from podwire.emulator.compare.cluster import Pod, Traffic, loss_everywhere
+from podwire.emulator.compare.cluster import Cluster, Pod
+from podwire.emulator.compare.counters import Traffic
 from podwire.emulator.compare.story import play
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.sim.world import simulate
 from podwire.emulator.net.stack.ip.fib import RouteType
+from podwire.emulator.testing.backends.machines import Machines
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection
 
     from podwire.agents.kubelet.core.sandbox import Sandbox
+    from podwire.emulator.cluster.virtual.hosts import Component
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.compare.contestants import Contestant
     from podwire.emulator.compare.story import Pace, Values
     from podwire.emulator.net.sim.world import World
 
-# A node is up in milliseconds; with many, or on lossy links, it takes longer.
+# A node starts in milliseconds, but takes longer in a large cluster or on lossy links.
 READY_WITHIN_S: Final = 120.0
-# In larger clusters what nodes tell each other passes no emulated kernel: that takes too long.
+# In larger clusters the daemons' traffic bypasses the emulated kernels, which are too slow.
 MAX_EMULATED: Final = 50
 
 
@@ -43,128 +52,119 @@ def play_in_virtual_time(
     seed: int,
     tell: Callable[[str], None],
 ) -> Values:
-    """Play the story on simulated nodes; ``loss`` is the share of packets that get lost.
+    """Run the scenario on simulated nodes; ``loss`` is the fraction of packets that are dropped.
 
-    Raises UsageError for losses in a cluster of more than MAX_EMULATED nodes.
+    Raises UsageError for loss in a cluster of more than MAX_EMULATED nodes.
     """
-    is_direct = nodes > MAX_EMULATED
-    if is_direct and loss:
+    if nodes > MAX_EMULATED and loss:
         raise UsageError(f"packet loss is supported only in clusters of up to {MAX_EMULATED} nodes")
 
-    async def story(world: World) -> Values:
-        network = contestant.network
+    async def run(world: World) -> Values:
         world.trace.is_kept = False
-        with tempfile.TemporaryDirectory(prefix="nodes-") as root:
-            tell("starting nodes")
-            started = await start_nodes(
-                world,
-                network,
-                Path(root),
-                count=nodes,
-                etcd=contestant.uses_etcd,
-                later=1,
-                direct=is_direct,
-                within_s=READY_WITHIN_S,
-            )
-            await network.prepare_comparison(
-                f"http://{ETCD_HOST}:{ETCD_PORT}",
-                [node.name for node in started],
-                world.clock,
-                world.rng("resources"),
-            )
-            cluster = _VirtualCluster(world, started, contestant)
-            for node in cluster.nodes[:-1]:
-                await cluster.count(node)
-            if loss:
-                store = started[0].fault_store
-                store.change(lambda _: loss_everywhere(cluster.nodes, loss * 100))
-                await distribute(store)
+        tell("starting nodes")
+        async with _VirtualCluster(world, contestant, nodes) as cluster:
+            await cluster.prepare(loss * 100)
             return await play(cluster, pace, tell)
 
-    return simulate(story, seed=seed)
+    return simulate(run, seed=seed)
 
 
-class _VirtualCluster:
-    """See ``Cluster``."""
+def _no_kubernetes(*_: object) -> NoReturn:
+    raise UsageError("the nodes of a comparison in virtual time run no Kubernetes pods")
 
-    def __init__(self, world: World, nodes: list[SimulatedNode], contestant: Contestant) -> None:
-        self.nodes: Sequence[str] = [node.name for node in nodes]
+
+class _NetworkNodes(Machines):
+    """The nodes of ``start_nodes``; the last one is not booted."""
+
+    def __init__(self, world: World, contestant: Contestant, count: int) -> None:
+        self._world, self._contestant, self._count = world, contestant, count
+        self._root = Path(tempfile.mkdtemp(prefix="nodes-"))
+        self.by_name: dict[str, SimulatedNode] = {}
+
+    async def start(self) -> None:
+        nodes = await start_nodes(
+            self._world,
+            self._contestant.network,
+            self._root,
+            count=self._count,
+            etcd=self._contestant.uses_etcd,
+            later=1,
+            direct=self._count > MAX_EMULATED,
+            within_s=READY_WITHIN_S,
+        )
+        self.by_name.update({node.name: node for node in nodes})
+        self._site, plan = nodes[0].site, nodes[0].plan
+        self.transport = self._site.control
+        states = {name: RoleState(name) for name in ("etcd", "controlplane", *self.by_name)}
+        self._initial = status_document(plan, states, plan.topology, None, is_up=True)
+
+    async def stop(self) -> None:
+        shutil.rmtree(self._root, ignore_errors=True)  # the hosts end with the world
+
+    async def status(self) -> dict[str, Any]:
+        return self.initial_status
+
+    def client(self) -> RestClient:
+        return RestClient(KubeConfig(self.initial_status["controlplane"]["server"]))
+
+    def network(self, api: RestClient, namespace: str, pod: str) -> NoReturn:
+        _no_kubernetes()
+
+    async def injector(self, api: RestClient) -> Injector:
+        async def until_booted(_: Collection[Component]) -> None:
+            await asyncio.sleep(0)  # a node serves its control methods after its first step
+
+        # A SimulatedNode starts and stops like a Component.
+        hosts = cast("dict[str, Component]", self.by_name)
+        failed = HostFaults(self._world.fabric, hosts, until_booted)
+        return Injector(self.initial_status, self._site.faults, failed, _no_kubernetes)
+
+
+class _VirtualCluster(Cluster):
+    """Creates sandboxes instead of pods, and polls kernels directly: millions of times in a run."""
+
+    def __init__(self, world: World, contestant: Contestant, count: int) -> None:
+        backend = _NetworkNodes(world, contestant, count)
+        super().__init__(backend, contestant, world.clock, world.rng)
+        self._by_name = backend.by_name
         self._world = world
-        self._by_name = {node.name: node for node in nodes}
-        self._network = contestant.network
-        self._uses_etcd = contestant.uses_etcd
-        self._pods: dict[str, Sandbox] = {}
-
-    def now(self) -> float:
-        return self._world.loop.time()
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    async def count(self, node: str) -> None:
-        """Begin to count what a node sends."""
-        for rule in counters.rules(API_PORT, ETCD_PORT):
-            await self._by_name[node].run(*rule)
-
-    async def traffic(self) -> dict[str, Traffic]:
-        texts = {name: await node.run(*counters.READ) for name, node in self._by_name.items()}
-        counted = counters.by_machine(texts, uses_etcd=self._uses_etcd)
-        # Nothing, unless packets pass no emulated kernel.
-        direct = self._world.fabric.sent
-        for name in self.nodes:
-            octets, packets = counted[name]
-            more = direct[name]
-            counted[name] = Traffic(octets + more.octets, packets + more.packets)
-        return counted
+        self._sandboxes: dict[str, Sandbox] = {}
 
     async def start(self, node: str) -> None:
+        await super().start(node)
         one = self._by_name[node]
-        one.start()
-        await self.count(node)
         await self._world.until(lambda: one.is_ready, within_s=READY_WITHIN_S, what=f"{node} is up")
 
-    async def crash(self, node: str) -> None:
-        await self._by_name[node].kill()
-
-    async def power_off(self, node: str) -> None:
-        await self._by_name[node].crash()
-
-    async def cut(self, one: str, other: str) -> None:
-        self._world.fabric.partition([self._by_name[one].host], [self._by_name[other].host])
-
-    async def heal(self) -> None:
-        self._world.fabric.heal()
+    async def traffic(self) -> dict[str, Traffic]:
+        counted = await super().traffic()
+        for name in self.nodes:
+            # Zero, unless the traffic bypasses the emulated kernels.
+            direct, (octets, packets) = self._world.fabric.sent[name], counted[name]
+            counted[name] = Traffic(octets + direct.octets, packets + direct.packets)
+        return counted
 
     async def add_pod(self, node: str) -> Pod:
         sandbox = await self._by_name[node].add_pod()
-        self._pods[sandbox.ip] = sandbox
+        self._sandboxes[sandbox.ip] = sandbox
         return Pod(node, sandbox.ip)
 
     async def remove_pod(self, pod: Pod) -> None:
-        await self._by_name[pod.node].delete_pod(self._pods.pop(pod.ip))
+        await self._by_name[pod.node].delete_pod(self._sandboxes.pop(pod.ip))
 
     async def announces(self, pod: Pod) -> bool:
         route = self._by_name[pod.node].kernel.root.main.lookup(parse_ip(pod.ip))
         return route is not None and route.type is RouteType.BLACKHOLE
 
-    async def withdraw(self, pod: Pod) -> bool:
-        return await self._network.withdraw_subnet(
-            f"http://{ETCD_HOST}:{ETCD_PORT}",
-            pod.ip,
-            self._world.clock,
-            self._world.rng("withdraw"),
-        )
-
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
-        pod = self._pods.get(source.ip)
+        pod = self._sandboxes.get(source.ip)
         network = self._by_name[source.node].sockets if pod is None else pod.network
         try:
-            answer = await network.ping(ip, timeout=timeout_s)
+            response = await network.ping(ip, timeout=timeout_s)
         except OSError:
             return False
-        return answer is not None and answer.ok
+        return response is not None and response.ok
 
-    async def has_way(self, node: str, pod: Pod) -> bool:
+    async def has_route(self, node: str, pod: Pod) -> bool:
         one = self._by_name[node]
         found = one.network.reaches(pod.node)
         if found is None:

@@ -80,14 +80,12 @@ async def run_on_node(node: NodeClient, argv: Sequence[str], *, stdin: str = "")
 
     output = {1: bytearray(), 2: bytearray()}
     code = 0
-    async with node as client:
-        stream = client.exec(argv, feed())
-        async with contextlib.aclosing(stream):
-            async for item in stream:
-                if "fd" in item:
-                    output[item["fd"]] += item["data"]
-                elif "exit" in item:
-                    code = item["exit"]
+    async with contextlib.aclosing(node.exec(argv, feed())) as stream:
+        async for item in stream:
+            if "fd" in item:
+                output[item["fd"]] += item["data"]
+            elif "exit" in item:
+                code = item["exit"]
     return _completed(code, output[1], output[2])
 
 

@@ -26,6 +26,7 @@ from podwire.emulator.cluster.supervisor.watched_process import is_suspended
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Machine, State, Topology
@@ -33,6 +34,8 @@ from podwire.emulator.net.topology import Machine, State, Topology
 if TYPE_CHECKING:
     from collections.abc import Mapping
     from pathlib import Path
+
+    from podwire.emulator.host.control.transport import Connector
 
 # A process answers in milliseconds; one that hangs must not delay the status of the others.
 ANSWER_TIMEOUT_S: Final = 3.0
@@ -134,7 +137,7 @@ def check_api_server(status: dict[str, Any], *, writes: bool = False) -> None:
             raise PodwireError(ProcessFault(fault, name).with_remedy())
 
 
-async def check_node(node: dict[str, Any]) -> None:
+async def check_node(node: dict[str, Any], transport: Connector = UNIX_SOCKETS) -> None:
     """Raise PodwireError if a node does not answer, with the reason."""
     name = node["name"]
     if node.get("fault"):
@@ -142,7 +145,10 @@ async def check_node(node: dict[str, Any]) -> None:
     if not node["ready"]:
         return  # it may answer all the same, or tells why not
     try:
-        async with asyncio.timeout(HANGING_AFTER_S), NodeClient(node["control"]) as client:
+        async with (
+            asyncio.timeout(HANGING_AFTER_S),
+            NodeClient(node["control"], transport) as client,
+        ):
             await client.netns()
     except TimeoutError:
         pid = node["pid"]

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.pod_names import find_pod, kind_called
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.client.trace_causes import (
@@ -24,11 +23,10 @@ from podwire.emulator.cluster.client.trace_causes import (
 from podwire.emulator.cluster.client.trace_text import last_seen, render
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.node_messages import ProbeOutcome
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.apimachinery.names import port_name
-from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
-from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import format_ip, is_port, parse_ip
 from podwire.emulator.net.faults import SLOW, ProcessFault
 from podwire.emulator.net.topology import Topology
@@ -38,7 +36,9 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.node_messages import Namespace, PlannedProbe, Step
+    from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.faults import Fault
 
 Status = dict[str, Any]
@@ -101,42 +101,41 @@ class Traced(NamedTuple):
 
 
 async def trace(
+    api: RestClient,
     status: Status,
+    injector: Injector,
     source: str,
     target: str,
     *,
     namespace: str = "default",
     udp: bool = False,
     timeout_s: float = DEFAULT_TIMEOUT_S,
+    transport: Connector = UNIX_SOCKETS,
 ) -> Traced:
     """Send a probe from a node or pod to ``target``: an address, node, pod or Service, and port.
 
     Raises UsageError for a name that does not exist, PodwireError if the source is silent.
     """
-    config = KubeConfig.from_file(status["kubeconfig"])
-    async with RestClient(config, user_agent="podwire-trace") as connected:
-        # One that hangs would keep the trace waiting for a minute.
-        is_away = status["controlplane"].get("fault")
-        client = cast("RestClient", _NoApi()) if is_away else connected
-        try:
-            ends = await find_ends(client, status, source, target, namespace, udp)
-        except ApiUnreachableError:
-            if fault := status["controlplane"].get("fault"):
-                why = ProcessFault(fault, "controlplane").with_remedy()
-                raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
-            raise
-        names = await pod_names(client)
-        silent = await _silent_nodes(status)
-        async with contextlib.AsyncExitStack() as stack:
-            nodes: dict[str, NodeClient] = {
-                node["name"]: await stack.enter_async_context(NodeClient(node["control"]))
-                for node in machines_of(status)
-                if node["name"] not in silent
-            }
-            injector = injector_of(status)
-            return await follow(
-                client, status, ends, names, nodes, silent, injector, udp, timeout_s
-            )
+    # An API server that hangs would delay the trace by a minute.
+    fault = status["controlplane"].get("fault")
+    client = cast("RestClient", _NoApi()) if fault else api
+    try:
+        begin = await _source(client, status, source, namespace)
+        ends = begin, await _target(client, status, target, namespace, udp)
+    except ApiUnreachableError:
+        if fault:
+            why = ProcessFault(fault, "controlplane").with_remedy()
+            raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
+        raise
+    names = await pod_names(client)
+    silent = await _silent_nodes(status, transport)
+    async with contextlib.AsyncExitStack() as stack:
+        nodes = {
+            node["name"]: await stack.enter_async_context(NodeClient(node["control"], transport))
+            for node in machines_of(status)
+            if node["name"] not in silent
+        }
+        return await _follow(client, status, ends, names, nodes, silent, injector, udp, timeout_s)
 
 
 class _NoApi:
@@ -158,15 +157,7 @@ def _unseen_faults(faults: Iterable[Fault]) -> Iterator[str]:
                 yield fault.with_remedy()
 
 
-async def find_ends(
-    client: RestClient, status: Status, source: str, target: str, namespace: str, udp: bool
-) -> tuple[Source, Target]:
-    """Where the probe starts and ends; raises UsageError."""
-    begin = await _source(client, status, source, namespace)
-    return begin, await _target(client, status, target, namespace, udp)
-
-
-async def follow(
+async def _follow(
     client: RestClient,
     status: Status,
     ends: tuple[Source, Target],
@@ -244,10 +235,12 @@ def _owners(nodes: Iterable[str], spaces: Iterable[list[Namespace]]) -> dict[str
     return {ip: name for name, part in found for space in part for ip in space["addresses"]}
 
 
-async def _silent_nodes(status: Status) -> dict[str, str]:
+async def _silent_nodes(status: Status, transport: Connector) -> dict[str, str]:
     """Why some nodes cannot take part, by their names."""
     nodes = machines_of(status)
-    problems = await asyncio.gather(*map(check_node, nodes), return_exceptions=True)
+    problems = await asyncio.gather(
+        *(check_node(node, transport) for node in nodes), return_exceptions=True
+    )
     silent = {}
     for node, problem in zip(nodes, problems, strict=True):
         if isinstance(problem, PodwireError):

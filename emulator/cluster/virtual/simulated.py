@@ -132,7 +132,7 @@ class SimulatedNode:
         credentials: Credentials,
         api: SimulatedApi,
     ) -> None:
-        self._site, self._plan, self._credentials = site, plan, credentials
+        self.site, self.plan, self._credentials = site, plan, credentials
         config = dataclasses.replace(
             config, runs_kubernetes=False, root=plan.directory / config.name
         )
@@ -140,7 +140,6 @@ class SimulatedNode:
         self.name = config.name
         self.address = self._machine.address
         self.host = self._machine.host
-        self.fault_store = site.faults
         # ``api.nodes`` has the names of all Nodes.
         self.api = api
         # Of the link transport; a change applies at the next start.
@@ -183,12 +182,12 @@ class SimulatedNode:
 
     def add_node(self) -> SimulatedNode:
         """Append a node that the running nodes do not know yet; call its ``start``."""
-        spec = self._plan.spec
+        spec = self.plan.spec
         nodes = (*spec.nodes, _node_spec(len(spec.nodes), spec.node_network))
-        plan = simulated_plan(dataclasses.replace(spec, nodes=nodes), self._plan.directory)
+        plan = simulated_plan(dataclasses.replace(spec, nodes=nodes), self.plan.directory)
         config = node_config(plan, plan.nodes[-1], self._credentials, nodes_of(plan))
         config = dataclasses.replace(config, joins_later=True)
-        return SimulatedNode(self._site, config, plan, self._credentials, self.api)
+        return SimulatedNode(self.site, config, plan, self._credentials, self.api)
 
     def start(self) -> None:
         """Boot the machine and run the network's daemons on it."""

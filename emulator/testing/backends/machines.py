@@ -1,64 +1,132 @@
-"""What ``Cluster`` needs of the machines it runs on: processes, or simulated ones."""
+"""The machines of a running cluster, as the test API and ``podwire compare`` operate them.
+
+Operations are implemented once, over the status document, ``NodeClient`` and the API server.  A
+backend provides only the lifecycle and the connections of its run mode.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.client.tracing import trace
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.client.answers import status_error
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.testing.capturing import capture
+from podwire.emulator.testing.commands import run_in_pod, run_on_node
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from contextlib import AbstractAsyncContextManager
+    from collections.abc import AsyncGenerator, Sequence
     from pathlib import Path
 
     from podwire.emulator.cluster.client.tracing import Traced
     from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.testing.observed import CapturedPacket, Completed
 
 
+def not_running() -> UsageError:
+    """Return the error for an operation before the start or after the stop."""
+    return UsageError("the cluster is not running: use 'async with Cluster(…) as cluster'")
+
+
 class Machines(ABC):
     """The machines of one cluster."""
 
+    # Set by ``start``: the way to the control addresses, and the status at that time.
+    transport: Connector = UNIX_SOCKETS
+    _initial: dict[str, Any] | None = None
+
+    # What depends on the run mode
+
     @abstractmethod
     async def start(self) -> None:
-        """Start them; PodwireError says why the cluster does not come up."""
+        """Start the cluster; raise PodwireError if it fails."""
 
     @abstractmethod
     async def stop(self) -> None:
-        """End all of them."""
+        """Stop all machines and delete their files."""
 
-    @property
     @abstractmethod
-    def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes; UsageError before the start."""
-
-    @property
-    @abstractmethod
-    def kubeconfig(self) -> Path:
-        """The file for real clients."""
+    async def status(self) -> dict[str, Any]:
+        """Return the current status document."""
 
     @abstractmethod
     def client(self) -> RestClient:
-        """A new client of the API server, for the loop that runs."""
+        """Create a client of the API server, for the running event loop."""
+
+    @abstractmethod
+    async def injector(self, api: RestClient) -> Injector:
+        """Return the fault injector, for the cluster as it is now."""
 
     @abstractmethod
     def network(self, api: RestClient, namespace: str, pod: str) -> AsyncioNetwork:
-        """The network as the programs of a pod see it."""
+        """Return the network as a pod's programs see it."""
 
-    @abstractmethod
+    @property
+    def kubeconfig(self) -> Path:
+        """The kubeconfig for real clients, which exists only in real time."""
+        raise UsageError(
+            "a cluster in virtual time has no kubeconfig: real clients cannot follow its clock"
+        )
+
     def host_network(self) -> AsyncioNetwork:
-        """The network of the first node itself, for programs of this machine."""
+        """Return the first node's network for the host's programs, only in real time."""
+        raise UsageError("a cluster in virtual time has no URL for real clients: use session()")
 
-    @abstractmethod
+    # Names and addresses
+
+    @property
+    def initial_status(self) -> dict[str, Any]:
+        """The status document at the start; raises UsageError if the cluster is not running."""
+        if self._initial is None:
+            raise not_running()
+        return self._initial
+
+    @property
+    def nodes(self) -> tuple[str, ...]:
+        """The names of the nodes."""
+        return tuple(node["name"] for node in self.initial_status["nodes"])
+
+    def machine(self, name: str) -> dict[str, Any]:
+        """Return a node or client by its host name or by the name of its Node object."""
+        machines = machines_of(self.initial_status)
+        for each in machines:
+            if name and name in (each["name"], each.get("node_name")):
+                return each
+        available = ", ".join(each["name"] for each in machines)
+        raise PodwireError(f"unknown node {name!r} (available: {available})")
+
+    def connect(self, name: str) -> NodeClient:
+        """Return a control client of a machine, to use with ``async with``."""
+        return NodeClient(self.machine(name)["control"], self.transport)
+
+    # Operations
+
     async def until_applied(self, version: int, service_version: int) -> None:
-        """Return when all nodes have the rules of EndpointSlices and Services of these versions."""
+        """Wait until the working nodes have the rules of these EndpointSlices and Services."""
 
-    @abstractmethod
-    async def run_on_node(self, node: str, argv: Sequence[str], stdin: str) -> Completed:
-        """Run a command on a node."""
+        async def wait(address: str) -> None:
+            async with NodeClient(address, self.transport) as node:
+                await node.until_applied(version, service_version)
 
-    @abstractmethod
+        nodes = (await self.status())["nodes"]
+        working = [node for node in nodes if node["node_name"] and not node["fault"]]
+        await asyncio.gather(*(wait(node["control"]) for node in working))
+
+    async def run_on_node(self, node: str, argv: Sequence[str], stdin: str = "") -> Completed:
+        """Run a command on a node or client."""
+        async with self.connect(node) as client:
+            return await run_on_node(client, argv, stdin=stdin)
+
     async def run_in_pod(
         self,
         api: RestClient,
@@ -69,25 +137,44 @@ class Machines(ABC):
         stdin: str,
     ) -> Completed:
         """Run a command in a container, the first by default."""
+        return await run_in_pod(api, namespace, pod, argv, container=container, stdin=stdin)
 
-    @abstractmethod
     async def logs(
         self, api: RestClient, namespace: str, pod: str, container: str, previous: bool
     ) -> str:
-        """What a container has written."""
+        """Return a container's log."""
+        query = {"container": container, "previous": "true" if previous else ""}
+        params = {name: value for name, value in query.items() if value}
+        response = await api.raw("GET", PODS.path(namespace, pod, "log"), params=params)
+        if response.status >= 400:
+            raise status_error(response.status, response.body, response.headers)
+        return response.body.decode(errors="replace")
 
-    @abstractmethod
-    def capture(
+    @contextlib.asynccontextmanager
+    async def capture(
         self, api: RestClient, namespace: str, where: str, interface: str
-    ) -> AbstractAsyncContextManager[list[CapturedPacket]]:
-        """Collect packets of a node or pod."""
+    ) -> AsyncGenerator[list[CapturedPacket]]:
+        """Collect the packets of a machine or pod."""
+        if any(where == each["name"] for each in machines_of(self.initial_status)):
+            node, address = where, self.machine(where)["ip"]
+        else:
+            pod = await api.get(PODS, namespace, where)
+            node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
+        async with self.connect(node) as client, capture(client, address, interface) as packets:
+            yield packets
 
-    @abstractmethod
     async def trace(
         self, api: RestClient, namespace: str, source: str, target: str, udp: bool
     ) -> Traced:
-        """Follow a probe."""
-
-    @abstractmethod
-    async def injector(self, api: RestClient) -> Injector:
-        """Return the fault injector, for the cluster as it is now."""
+        """Send a probe and follow it through the nodes."""
+        status, injector = await self.status(), await self.injector(api)
+        return await trace(
+            api,
+            status,
+            injector,
+            source,
+            target,
+            namespace=namespace,
+            udp=udp,
+            transport=self.transport,
+        )

@@ -1,22 +1,17 @@
-"""The machines of a real cluster: processes, reached by their control sockets."""
+"""The backend for real time: the processes of ``podwire up``."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.ending import begin_to_stop, stop
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
-from podwire.emulator.cluster.client.tracing import trace
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import holds_user_data
-from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.kube.client.answers import status_error
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
@@ -30,16 +25,12 @@ from podwire.emulator.testing.backends.process import (
     run_podwire,
     run_podwire_now,
 )
-from podwire.emulator.testing.capturing import capture
-from podwire.emulator.testing.commands import run_in_pod, run_on_node
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Sequence
+    from collections.abc import Sequence
 
-    from podwire.emulator.cluster.client.tracing import Traced
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.testing.backends.warm import Running
-    from podwire.emulator.testing.observed import CapturedPacket, Completed
 
 WITH_PARENT: Final = "--with-parent"
 # How long a supervisor may take to end before it is looked what is wrong.
@@ -55,13 +46,13 @@ def _clean_up(directory: ClusterDirectory) -> None:
 class Processes(Machines):
     """The processes of ``podwire up``."""
 
-    def __init__(self, name: str, options: Sequence[str]) -> None:
-        """``options`` are those of ``podwire up``."""
+    def __init__(self, name: str, options: Sequence[str], *, disposable: bool = True) -> None:
+        """``options`` are those of ``podwire up``; a ``disposable`` cluster's etcd skips fsync."""
         self._name = name
-        self._options = ("--name", name, "--detach", "--fresh", "--only-new", *options)
+        fresh = ("--fresh",) if disposable else ()
+        self._options = ("--name", name, "--detach", *fresh, "--only-new", *options)
         # True from a successful ``up`` to the end: the cluster of that name is this one.
         self._is_started = False
-        self._status: dict[str, Any] = {}
         self._starting: Running | None = None
         # The supervisor, if it ends with this process at the latest.
         self._supervisor: Running | None = None
@@ -70,13 +61,13 @@ class Processes(Machines):
         """See ``Machines``."""
         await asyncio.to_thread(remove_leftovers)
         if (starting := begin_podwire("up", *self._options, WITH_PARENT)) is not None:
-            self._status = json.loads(await complete_later(starting))
+            self._initial = json.loads(await complete_later(starting))
             self._supervisor, self._is_started = starting, True
             return
         await run_podwire("up", *self._options, WITH_PARENT)
         self._is_started = True
         try:
-            self._status = await fetch_status(self._name)
+            self._initial = await fetch_status(self._name)
         except BaseException:
             await self.stop()
             raise
@@ -98,7 +89,7 @@ class Processes(Machines):
             remove_leftovers()
             starting = begin_podwire(*words)
         if starting is not None:
-            self._status = json.loads(complete(starting))
+            self._initial = json.loads(complete(starting))
             self._is_started = True
             if outlive:
                 starting.leave()
@@ -108,7 +99,7 @@ class Processes(Machines):
         run_podwire_now(*words)
         self._is_started = True
         try:
-            self._status = asyncio.run(fetch_status(self._name))
+            self._initial = asyncio.run(fetch_status(self._name))
         except BaseException:
             self.stop_now()
             raise
@@ -133,7 +124,7 @@ class Processes(Machines):
         """End them from code that is not asynchronous."""
         if self._is_foreign():
             return
-        self._status, self._is_started = {}, False
+        self._initial, self._is_started = None, False
         directory = ClusterDirectory(self._name)
         supervisor, self._supervisor = self._supervisor, None
         if supervisor is not None:
@@ -146,38 +137,25 @@ class Processes(Machines):
         """True if the name belongs to a user's cluster, which this object has not started."""
         return not self._is_started and holds_user_data(ClusterDirectory(self._name).path)
 
-    def _known(self) -> dict[str, Any]:
-        if not self._status:
-            raise UsageError("the cluster is not running: use 'async with Cluster(…) as cluster'")
-        return self._status
-
-    @property
-    def nodes(self) -> tuple[str, ...]:
+    async def status(self) -> dict[str, Any]:
         """See ``Machines``."""
-        return tuple(node["name"] for node in self._known()["nodes"])
+        return await fetch_status(self._name)
 
     @property
     def kubeconfig(self) -> Path:
         """See ``Machines``."""
-        return Path(self._known()["kubeconfig"])
+        return Path(self.initial_status["kubeconfig"])
 
     def client(self) -> RestClient:
         """See ``Machines``."""
         return RestClient(KubeConfig.from_file(self.kubeconfig), user_agent="podwire-test")
-
-    def _control(self, node: str) -> str:
-        """The control socket of a node, which Kubernetes may call by another name."""
-        for each in self._known()["nodes"]:
-            if node in (each["name"], each.get("node_name")):
-                return str(each["control"])
-        raise PodwireError(f"unknown node {node!r} (available: {', '.join(self.nodes)})")
 
     def network(self, api: RestClient, namespace: str, pod: str) -> RemoteNetwork:
         """See ``Machines``."""
 
         async def find() -> str:
             found = await api.get(PODS, namespace, pod)
-            return self._control(found["spec"].get("nodeName") or "")
+            return str(self.machine(found["spec"].get("nodeName") or "")["control"])
 
         return RemoteNetwork(find, f"{namespace}/{pod}")
 
@@ -185,69 +163,10 @@ class Processes(Machines):
         """See ``Machines``."""
 
         async def find() -> str:
-            return self._control(self.nodes[0])
+            return str(self.machine(self.nodes[0])["control"])
 
         return RemoteNetwork(find, "")
 
-    async def until_applied(self, version: int, service_version: int) -> None:
-        """See ``Machines``."""
-
-        async def wait(control: str) -> None:
-            async with NodeClient(control) as node:
-                await node.until_applied(version, service_version)
-
-        await asyncio.gather(*(wait(node["control"]) for node in self._known()["nodes"]))
-
-    async def run_on_node(self, node: str, argv: Sequence[str], stdin: str) -> Completed:
-        """See ``Machines``."""
-        return await run_on_node(NodeClient(self._control(node)), argv, stdin=stdin)
-
-    async def run_in_pod(
-        self,
-        api: RestClient,
-        namespace: str,
-        pod: str,
-        argv: Sequence[str],
-        container: str,
-        stdin: str,
-    ) -> Completed:
-        """See ``Machines``."""
-        return await run_in_pod(api, namespace, pod, argv, container=container, stdin=stdin)
-
-    async def logs(
-        self, api: RestClient, namespace: str, pod: str, container: str, previous: bool
-    ) -> str:
-        """See ``Machines``."""
-        query = {"container": container, "previous": "true" if previous else ""}
-        params = {name: value for name, value in query.items() if value}
-        answer = await api.raw("GET", PODS.path(namespace, pod, "log"), params=params)
-        if answer.status >= 400:
-            raise status_error(answer.status, answer.body, answer.headers)
-        return answer.body.decode(errors="replace")
-
-    @contextlib.asynccontextmanager
-    async def capture(
-        self, api: RestClient, namespace: str, where: str, interface: str
-    ) -> AsyncGenerator[list[CapturedPacket]]:
-        """See ``Machines``."""
-        addresses = {node["name"]: str(node["ip"]) for node in self._known()["nodes"]}
-        node, address = where, addresses.get(where, "")
-        if not address:
-            pod = await api.get(PODS, namespace, where)
-            node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
-        async with (
-            NodeClient(self._control(node)) as control,
-            capture(control, address, interface) as packets,
-        ):
-            yield packets
-
-    async def trace(
-        self, api: RestClient, namespace: str, source: str, target: str, udp: bool
-    ) -> Traced:
-        """See ``Machines``."""
-        status = await fetch_status(self._name)
-        return await trace(status, source, target, namespace=namespace, udp=udp)
-
     async def injector(self, api: RestClient) -> Injector:
         """See ``Machines``."""
-        return injector_of(await fetch_status(self._name))
+        return injector_of(await self.status())

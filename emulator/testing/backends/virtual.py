@@ -1,52 +1,40 @@
-"""The machines of a cluster in virtual time, on the event loop of the test itself."""
+"""The backend for virtual time: simulated hosts on the test's own event loop.
+
+Commands, logs and sockets of pods use the containers directly, so they work during any fault.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import shutil
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client.tracing import (
-    DEFAULT_TIMEOUT_S,
-    find_ends,
-    follow,
-    pod_names,
-)
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
-from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
-from podwire.emulator.net.faults import SLOW
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
 from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
-from podwire.emulator.testing.backends.machines import Machines
-from podwire.emulator.testing.capturing import capture
-from podwire.emulator.testing.commands import run_on_node
+from podwire.emulator.testing.backends.machines import Machines, not_running
 from podwire.emulator.testing.observed import Completed
 from podwire.emulator.userland.shell.context import Buffer, Pipe
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Sequence
+    from collections.abc import Callable, Sequence
     from pathlib import Path
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.worker import PodWorker
-    from podwire.emulator.cluster.client.tracing import Traced
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.virtual.hosts import NodeHost
     from podwire.emulator.kube.client.rest import RestClient
-    from podwire.emulator.testing.observed import CapturedPacket
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 D = TypeVar("D", bound=asyncio.DatagramProtocol)
-
-DEFAULT_NODES: Final = 3
 
 
 class Simulated(Machines):
@@ -76,6 +64,7 @@ class Simulated(Machines):
         except BaseException:
             await self.stop()
             raise
+        self.transport, self._initial = self._cluster.control, self._cluster.status()
         world.trace.is_kept = False  # nobody reads it from here on
 
     async def stop(self) -> None:
@@ -87,34 +76,20 @@ class Simulated(Machines):
 
     def _known(self) -> VirtualCluster:
         if self._cluster is None:
-            raise UsageError("the cluster is not running: use 'async with Cluster(…) as cluster'")
+            raise not_running()
         return self._cluster
 
-    @property
-    def nodes(self) -> tuple[str, ...]:
+    async def status(self) -> dict[str, Any]:
         """See ``Machines``."""
-        return tuple(node.name for node in self._known().plan.spec.nodes)
-
-    @property
-    def kubeconfig(self) -> Path:
-        """There is none: kubectl and others live in real time."""
-        raise UsageError(
-            "a cluster in virtual time has no kubeconfig: real clients cannot follow its clock"
-        )
+        return self._known().status()
 
     def client(self) -> RestClient:
         """See ``Machines``."""
         return self._known().make_client()
 
     def _node(self, name: str) -> NodeHost:
-        """Return a node by its host name or by the name of its Node object."""
-        for node in self._known().nodes:
-            if name in (node.name, node.config.kubernetes_name):
-                return node
-        raise PodwireError(f"unknown node {name!r} (available: {', '.join(self.nodes)})")
-
-    def _control(self, node: NodeHost) -> NodeClient:
-        return NodeClient(str(node.config.control_socket), self._known().control)
+        host_name = self.machine(name)["name"]
+        return next(node for node in self._known().nodes if node.name == host_name)
 
     async def container(self, api: RestClient, namespace: str, pod: str, name: str) -> Container:
         """A running container of a pod, the first by default; raises PodwireError."""
@@ -133,21 +108,6 @@ class Simulated(Machines):
     def network(self, api: RestClient, namespace: str, pod: str) -> AsyncioNetwork:
         """See ``Machines``."""
         return _ContainerNetwork(lambda: self.container(api, namespace, pod, ""))
-
-    def host_network(self) -> AsyncioNetwork:
-        """Programs of this machine cannot follow the clock."""
-        raise UsageError("a cluster in virtual time has no URL for real clients: use session()")
-
-    async def until_applied(self, version: int, service_version: int) -> None:
-        """See ``Machines``."""
-        running = [node.node.services for node in self._known().nodes if node.host.is_up]
-        await asyncio.gather(
-            *(each.applied.until(version, service_version) for each in running if each.kubelet)
-        )
-
-    async def run_on_node(self, node: str, argv: Sequence[str], stdin: str) -> Completed:
-        """See ``Machines``."""
-        return await run_on_node(self._control(self._node(node)), argv, stdin=stdin)
 
     async def run_in_pod(
         self,
@@ -183,44 +143,6 @@ class Simulated(Machines):
         return b"".join([part async for part in read_log(log, LogOptions(), clock)]).decode(
             errors="replace"
         )
-
-    @contextlib.asynccontextmanager
-    async def capture(
-        self, api: RestClient, namespace: str, where: str, interface: str
-    ) -> AsyncGenerator[list[CapturedPacket]]:
-        """See ``Machines``."""
-        if any(where == node.name for node in self._known().nodes):
-            node = self._node(where)
-            address = node.address
-        else:
-            pod = await api.get(PODS, namespace, where)
-            node = self._node(pod["spec"].get("nodeName") or "")
-            address = pod["status"]["podIP"]
-        async with self._control(node) as client, capture(client, address, interface) as packets:
-            yield packets
-
-    def _status(self) -> dict[str, Any]:
-        return self._known().status()
-
-    async def trace(
-        self, api: RestClient, namespace: str, source: str, target: str, udp: bool
-    ) -> Traced:
-        """See ``Machines``."""
-        status, nodes = self._status(), self._known().nodes
-        ends = await find_ends(api, status, source, target, namespace, udp)
-        failed = self._known().failed.active
-        silent = {name: each.with_remedy() for name, each in failed.items() if each.kind != SLOW}
-        names = await pod_names(api)
-        injector, timeout_s = self._known().injector(api), DEFAULT_TIMEOUT_S
-        async with contextlib.AsyncExitStack() as stack:
-            controls = {
-                node.name: await stack.enter_async_context(self._control(node))
-                for node in nodes
-                if node.name not in silent
-            }
-            return await follow(
-                api, status, ends, names, controls, silent, injector, udp, timeout_s
-            )
 
     async def injector(self, api: RestClient) -> Injector:
         """See ``Machines``."""
