@@ -201,7 +201,7 @@ class PodNetwork(Protocol):
 
 
 class WithHostPorts:
-    """A network's plugin, and portmap after it where the node's configuration names it."""
+    """A network's plugin followed by portmap, unless the node's configuration omits portmap."""
 
     def __init__(self, plugin: PodNetwork, kernel: Kernel, root_dir: Path) -> None:
         self._plugin = plugin
@@ -253,9 +253,11 @@ class WithHostPorts:
             root.sysctl[f"net.ipv4.conf.{route.dev}.route_localnet"] = 1
 
     def _network(self) -> str | None:
-        """The name of the network if its configuration has portmap."""
+        """Return the name of the network; None if it has a configuration without portmap."""
         conf = load_conf(self._conf_dir)
-        if conf is None or all(each["type"] != "portmap" for each in conf.plugins):
+        if conf is None:
+            return self._plugin.plugin_type
+        if all(each["type"] != "portmap" for each in conf.plugins):
             return None
         return conf.name
 
