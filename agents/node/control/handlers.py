@@ -113,6 +113,8 @@ class Handlers:
         Returns the monotonic time at which the newest of them was applied.  Either kind may arrive
         first: ``service_version`` applies to Services alone, and also waits for their DNS names.
         """
+        if not self._config.has_kubelet:
+            return 0.0  # it has no kube-proxy
         versions = call.param("resource_version", int), call.param("service_version", int, 0)
         return await self._services.applied.until(*versions)
 
