@@ -18,6 +18,7 @@ from podwire.agents.apiserver.authentication.authenticator import Authenticator
 from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
 from podwire.agents.apiserver.handlers.discovery import Discovery
 from podwire.agents.apiserver.handlers.rest import Rest
+from podwire.agents.apiserver.protocol.dates import dated
 from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
 from podwire.agents.apiserver.registry import bootstrap
 from podwire.agents.apiserver.registry.conversion import Converter
@@ -238,7 +239,10 @@ async def serve_at(
 
             await create_defaults(objects, config.accounts)
         server = web.Server(
-            handler.handle_http, access_log=None, keepalive_timeout=KEEP_ALIVE_S, logger=env.log
+            dated(handler.handle_http, env.clock.time),
+            access_log=None,
+            keepalive_timeout=KEEP_ALIVE_S,
+            logger=env.log,
         )
         runner = web.ServerRunner(server, shutdown_timeout=0.5)
         await runner.setup()

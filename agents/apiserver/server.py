@@ -142,7 +142,7 @@ class ApiServer:
         except Exception as error:
             response = self._failure(self._unexpected(request, error))
         if not response.prepared:
-            await indent(request, response)
+            await indent(request, response, self._rest.objects.workers)
             response.headers.setdefault("Audit-Id", new_uid(self._rng))
         return response
 

@@ -67,12 +67,18 @@ class ServiceAccountTokens:
     @functools.cached_property
     def _keys(self) -> _Keys:
         # Imported with the first token, as the API server starts a tenth faster without.
+        from cryptography.exceptions import UnsupportedAlgorithm
         from cryptography.hazmat.primitives import hashes, serialization
         from cryptography.hazmat.primitives.asymmetric import ec
 
         key = serialization.load_pem_private_key(self._key_pem, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey) or key.curve.name != "secp256r1":
             raise UsageError("service account tokens require a P-256 key")
+        try:
+            # RFC 6979: the same seed then gives the same tokens in virtual time.
+            algorithm = ec.ECDSA(hashes.SHA256(), deterministic_signing=True)
+        except UnsupportedAlgorithm:  # before OpenSSL 3.2
+            algorithm = ec.ECDSA(hashes.SHA256())
         public = key.public_key()
         point = public.public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
@@ -80,7 +86,7 @@ class ServiceAccountTokens:
         digest = hashlib.sha256(point).digest()
         # Upstream's tokens say no "typ".
         header = _encoded(dump_json({"alg": _METHOD, "kid": _encoded(digest).decode()}))
-        return _Keys(key, public, ec.ECDSA(hashes.SHA256()), header)
+        return _Keys(key, public, algorithm, header)
 
     def issue(self, namespace: str, account: Obj, spec: Obj) -> Obj:
         """The ``status`` of a TokenRequest.  StatusError 422 for a bad one, 404, 409."""

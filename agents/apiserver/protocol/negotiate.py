@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 import json
 import zlib
@@ -18,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.apiserver.protocol.request import Request
+    from podwire.agents.apiserver.storage.worker_pool import WorkerPool
 
 JSON: Final = "application/json"
 YAML: Final = "application/yaml"
@@ -114,7 +114,7 @@ def respond(
     return response
 
 
-async def indent(request: Request, response: web.StreamResponse) -> None:
+async def indent(request: Request, response: web.StreamResponse, workers: WorkerPool) -> None:
     """Write JSON for people: those who use curl, or ask for it with ``?pretty=true``."""
     pretty = request.query.get("pretty")
     is_interactive = request.headers.get("User-Agent", "").startswith(_INTERACTIVE_AGENTS)
@@ -134,7 +134,7 @@ async def indent(request: Request, response: web.StreamResponse) -> None:
         return json.dumps({**first, **found}, indent=2, ensure_ascii=False).encode()
 
     is_small = len(body) < _QUICK_BYTES
-    response.body = written(body) if is_small else await asyncio.to_thread(written, body)
+    response.body = written(body) if is_small else await workers.run(lambda: written(body))
 
 
 def _limited(warnings: Iterable[str]) -> Iterable[str]:
