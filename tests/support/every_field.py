@@ -1,0 +1,89 @@
+"""Cluster files that together set every field that both modes support to a non-default value."""
+
+from __future__ import annotations
+
+from typing import Any
+
+File = dict[str, Any]
+
+NETWORKS: dict[str, File] = {
+    "flannel": {
+        "subnetLen": 26,
+        "backend": "host-gw",
+        "reservations": {"10.50.0.12": "10.200.7.0/26"},
+        "networkPolicies": True,
+    },
+    "calico": {
+        "blockSize": 28,
+        "ipipMode": "CrossSubnet",
+        "asNumber": 65001,
+        "bgpPort": 1791,
+        "bfd": {"interval": "2000ms", "multiplier": 30, "graceful": True},
+        "mrtMessages": True,
+        "birdDialect": 2,
+    },
+    "gossip": {"subnetLen": 26, "encryption": True, "serf": False, "profile": "wan"},
+    "weave": {"password": "open sesame", "mtu": 1300, "joining": "inOrder", "seed": 5},
+}
+
+
+def cluster_file(network: str, name: str = "every-field") -> File:
+    """Return the main file of a pod network."""
+    # flannel's host-gw routes only within one subnet.
+    late = "10.50.0.13/24" if network == "flannel" else "10.50.1.13/24"
+    return {
+        "apiVersion": "podwire.dev/v1alpha1",
+        "kind": "Cluster",
+        "name": name,
+        "nodes": [
+            {
+                "name": "master",
+                "ip": "10.50.0.11/24",
+                "gateway": "10.50.0.253",
+                "labels": {"tier": "control"},
+                "taints": [{"key": "dedicated", "value": "infra", "effect": "PreferNoSchedule"}],
+                "schedulable": False,
+                "zone": "zone-1",
+            },
+            {
+                "name": "edge",
+                "ip": "10.50.0.12/24",
+                "files": {"motd": "welcome\n"},
+                "images": ["nginx:1.25"],
+                "zone": "zone-0",
+            },
+            {"name": "late", "ip": late, "joinsLast": True, "zone": "zone-0"},
+            {"name": "bastion", "ip": "10.50.2.14/24", "kubelet": False, "zone": "zone-0"},
+        ],
+        "clients": 1,
+        "zones": {"count": 2, "delay": "5ms"},
+        "network": {"type": network, "podCIDR": "10.200.0.0/16", **NETWORKS[network]},
+        "serviceCIDR": "10.96.0.0/20",
+        "nodePortRange": "31000-31009",
+        "loadBalancerPool": "10.50.15.0/28",
+        "nodeNetwork": {"cidr": "10.50.0.0/20", "gateway": "10.50.0.254"},
+        "dockerBridge": "172.18.0.1/16",
+        "controlPlane": {"ip": "10.50.0.11"},
+        "etcd": {"ip": "10.50.0.9"},
+        "controlTraffic": "host",
+        "rbac": True,
+        "nodeNames": "address",
+        "timings": {"notReadyAfter": "15s", "evictAfter": "77s"},
+        "kubeProxy": {"mode": "nftables"},
+        "addons": {"ingress": False, "metrics": False, "storageClass": "standard"},
+    }
+
+
+# The values that exclude some of those above, or their checks.
+SECOND_FILE: File = {
+    "nodes": 2,
+    "era": "2018",
+    "dns": False,
+    "controlTraffic": "emulated",
+    "network": {
+        "type": "calico",
+        "vxlanMode": "Always",
+        "nodeToNodeMesh": False,
+        "natOutgoing": False,
+    },
+}
