@@ -139,9 +139,8 @@ class ClusterObjects(ClusterLife):
         exec``).  ``argv`` is the command and its arguments, and ``stdin`` its standard input.
         ``container`` selects a container of the pod.
 
-        A non-zero exit code is not an error.  Raises ``ApiError`` if the pod does not exist,
-        ``PodwireError`` if the command cannot be started, and ``UsageError`` for ``stdin`` on a
-        node in virtual time.
+        A non-zero exit code is not an error.  Raises ``ApiError`` if the pod does not exist, and
+        ``PodwireError`` if the command cannot be started.
         """
         if where in self.nodes:
             return await self._machines.run_on_node(where, argv, stdin)
