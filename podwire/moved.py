@@ -5,6 +5,7 @@ from typing import Final
 # Old package, new package, and the modules that moved; "old>new" is one that was also renamed.
 _MOVES: Final = (
     ("agents.flannel.core", "emulator.base", "gotime>go_duration"),
+    ("emulator.compare", "emulator.compare", "story>scenario contestants>variants"),
     ("emulator.shell.commands.kubectl.core", "emulator.kube.apimachinery", "jsonpath"),
     ("emulator", "emulator.base", "errors patterns"),
     (

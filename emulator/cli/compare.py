@@ -109,9 +109,9 @@ def run(args: argparse.Namespace) -> int:
 
 def _jobs(args: argparse.Namespace) -> list[Job]:
     """All runs that the options ask for; raises UsageError."""
-    from podwire.emulator.compare.contestants import find
     from podwire.emulator.compare.figures import Setting
     from podwire.emulator.compare.runs import MAX_PROCESSES, PROCESSES, VIRTUAL_TIME, Job
+    from podwire.emulator.compare.variants import find
 
     sizes = _numbers("--nodes", args.nodes, MIN_NODES, MAX_NODES)
     losses = _numbers("--loss", args.loss, 0, MAX_LOSS_PERCENT)

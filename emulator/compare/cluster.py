@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.base.clock import Clock
-    from podwire.emulator.compare.contestants import Contestant
     from podwire.emulator.compare.counters import Traffic
+    from podwire.emulator.compare.variants import Contestant
     from podwire.emulator.host.control.node import NodeClient
     from podwire.emulator.testing.backends.machines import Machines
 

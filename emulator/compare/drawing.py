@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.compare.charts import Bar, bar_chart, line_chart
-from podwire.emulator.compare.story import FIGURES
+from podwire.emulator.compare.scenario import FIGURES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

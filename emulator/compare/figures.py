@@ -8,12 +8,12 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.compare.story import FIGURES
+from podwire.emulator.compare.scenario import FIGURES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from podwire.emulator.compare.story import Values
+    from podwire.emulator.compare.scenario import Values
 
 
 class Setting(NamedTuple):

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.compare.cluster import Cluster
-from podwire.emulator.compare.story import PAUSE_S, play
+from podwire.emulator.compare.scenario import PAUSE_S, play
 from podwire.emulator.testing.backends.processes import Processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.compare.contestants import Contestant
-    from podwire.emulator.compare.story import Pace, Values
+    from podwire.emulator.compare.scenario import Pace, Values
+    from podwire.emulator.compare.variants import Contestant
 
 # A starved node alternates between running and being stopped, for times in these ranges.
 RUN_S: Final = (0.01, 0.5)

@@ -13,16 +13,16 @@ import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.compare.contestants import find
 from podwire.emulator.compare.figures import Run, Setting
 from podwire.emulator.compare.processes import play_with_processes
-from podwire.emulator.compare.story import Pace
+from podwire.emulator.compare.scenario import Pace
+from podwire.emulator.compare.variants import find
 from podwire.emulator.compare.virtual import play_in_virtual_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from podwire.emulator.compare.story import Values
+    from podwire.emulator.compare.scenario import Values
 
     Play = Callable[["Job", Pace, Callable[[str], None]], Values]
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.compare.figures import Figure, Setting
-from podwire.emulator.compare.story import FIGURES
+from podwire.emulator.compare.scenario import FIGURES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

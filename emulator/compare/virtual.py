@@ -19,7 +19,7 @@ from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.simulated import start_nodes
 from podwire.emulator.compare.cluster import Cluster, Pod
 from podwire.emulator.compare.counters import Traffic
-from podwire.emulator.compare.story import play
+from podwire.emulator.compare.scenario import play
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import parse_ip
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.sandbox import Sandbox
     from podwire.emulator.cluster.virtual.hosts import Component
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
-    from podwire.emulator.compare.contestants import Contestant
-    from podwire.emulator.compare.story import Pace, Values
+    from podwire.emulator.compare.scenario import Pace, Values
+    from podwire.emulator.compare.variants import Contestant
     from podwire.emulator.net.sim.world import World
 
 # A node starts in milliseconds, but takes longer in a large cluster or on lossy links.

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.compare.contestants import find
 from podwire.emulator.compare.processes import play_with_processes
-from podwire.emulator.compare.story import Pace
+from podwire.emulator.compare.scenario import Pace
+from podwire.emulator.compare.variants import find
 from tests.support.harness import processes_of
 
 if TYPE_CHECKING:

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.compare import virtual
-from podwire.emulator.compare.contestants import find, known
-from podwire.emulator.compare.story import Pace
+from podwire.emulator.compare.scenario import Pace
+from podwire.emulator.compare.variants import find, known
 from podwire.emulator.compare.virtual import play_in_virtual_time
 
 if TYPE_CHECKING:
-    from podwire.emulator.compare.story import Values
+    from podwire.emulator.compare.scenario import Values
 
 # Long enough for BGP's hold time.
 PACE = Pace(change_s=20, death_s=250, break_s=70, idle_s=20, look_s=0.05, watch_s=20)

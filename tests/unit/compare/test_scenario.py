@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.compare.cluster import Pod, Traffic
-from podwire.emulator.compare.story import INEXACT, Pace, play
+from podwire.emulator.compare.scenario import INEXACT, Pace, play
 from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.emulator.compare.story import Values
+    from podwire.emulator.compare.scenario import Values
 
 PACE = Pace(change_s=10, death_s=50, break_s=20, idle_s=10, look_s=0.01)
 SPREAD_S, DETOUR_S, CRASH_S, SILENCE_S = 0.5, 4.0, 1.0, 30.0

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.compare.story import BLOCK_SIZE
+from podwire.emulator.compare.scenario import BLOCK_SIZE
 
 if TYPE_CHECKING:
     from podwire.agents.pod_network import Network
