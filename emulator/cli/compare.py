@@ -1,4 +1,4 @@
-"""podwire compare: play the same story on several pod networks, and show how each fares."""
+"""podwire compare: run one failure scenario on several pod networks and compare the results."""
 
 from __future__ import annotations
 
@@ -125,13 +125,13 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
         raise UsageError(f"--runs must not be negative, got {args.runs}")
     networks = [*dict.fromkeys(filter(None, args.networks.split(",")))]
     for name in networks:
-        contestant = find(name)
-        largest, reason = contestant.largest
+        variant = find(name)
+        largest, reason = variant.largest
         if "virtual" in chosen and max(sizes) > largest:
             raise UsageError(
                 f"--nodes: {name} is limited to {largest} nodes in virtual time: {reason}"
             )
-        contestant.network.check_capacity(max(sizes))
+        variant.network.check_capacity(max(sizes))
     return [
         Job(name, Setting(clocks[clock], size, loss), args.seed + number)
         for clock in chosen
@@ -143,7 +143,7 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
 
 
 def _play(jobs: list[Job]) -> tuple[list[Run], list[Failure]]:
-    """Play all runs and tell how far they are; returns them in the order of the jobs."""
+    """Run all jobs and report the progress; return the runs in the order of the jobs."""
     from podwire.emulator.compare.runs import Failure, run_all
 
     began = time.monotonic()

@@ -1,1 +1,1 @@
-"""Compares pod networks: the same story on each, in virtual time or with processes."""
+"""Compares pod networks: the same scenario on each, in virtual time or with processes."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.compare.counters import Traffic
-    from podwire.emulator.compare.variants import Contestant
+    from podwire.emulator.compare.variants import Variant
     from podwire.emulator.host.control.node import NodeClient
     from podwire.emulator.testing.backends.machines import Machines
 
@@ -50,13 +50,13 @@ class Cluster:
     def __init__(
         self,
         backend: Machines,
-        contestant: Contestant,
+        variant: Variant,
         clock: Clock,
         rng: Callable[[str], random.Random],
     ) -> None:
         self.machines = backend
         self.now = clock.monotonic
-        self._contestant, self._clock, self._rng = contestant, clock, rng
+        self._variant, self._clock, self._rng = variant, clock, rng
         self._clients: dict[str, NodeClient] = {}
         self._requests = asyncio.Semaphore(MAX_REQUESTS)
         self._partitions: list[LinkFault] = []
@@ -85,7 +85,7 @@ class Cluster:
     async def prepare(self, loss_percent: float) -> None:
         """Power off the last node, start counting packets, and inject loss on all links."""
         await self.power_off(self.nodes[-1])
-        await self._contestant.network.prepare_comparison(
+        await self._variant.network.prepare_comparison(
             self._etcd_url, self.nodes, self._clock, self._rng("resources")
         )
         for node in self.nodes[:-1]:
@@ -165,7 +165,7 @@ class Cluster:
 
     async def withdraw(self, pod: Pod) -> bool:
         """Release the block or subnet of a deleted pod; False if only its node can do that."""
-        network, rng = self._contestant.network, self._rng("withdraw")
+        network, rng = self._variant.network, self._rng("withdraw")
         return await network.withdraw_subnet(self._etcd_url, pod.ip, self._clock, rng)
 
     # Measurements
@@ -189,4 +189,4 @@ class Cluster:
     async def traffic(self) -> dict[str, Traffic]:
         """Return what each node, and etcd if it is used, has sent; all nodes must be up."""
         listings = {node: await self._run(node, *counters.READ) for node in self.nodes}
-        return counters.by_machine(listings, uses_etcd=self._contestant.uses_etcd)
+        return counters.by_machine(listings, uses_etcd=self._variant.uses_etcd)

@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.compare.cluster import Cluster
-from podwire.emulator.compare.scenario import PAUSE_S, play
+from podwire.emulator.compare.scenario import PAUSE_S, run_scenario
 from podwire.emulator.testing.backends.processes import Processes
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.compare.scenario import Pace, Values
-    from podwire.emulator.compare.variants import Contestant
+    from podwire.emulator.compare.variants import Variant
 
 # A starved node alternates between running and being stopped, for times in these ranges.
 RUN_S: Final = (0.01, 0.5)
@@ -29,27 +29,27 @@ STOP_S: Final = (0.5, 7.0)
 POLL_S: Final = 0.25
 
 
-def play_with_processes(
-    contestant: Contestant,
+def run_with_processes(
+    variant: Variant,
     pace: Pace,
     *,
     nodes: int,
     loss_percent: int,
     seed: int,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
 ) -> Values:
     """Run the scenario on a temporary cluster."""
 
     async def run(file: Path) -> Values:
-        tell("starting nodes")
+        report("starting nodes")
         backend = Processes(f"compare-{os.getpid()}", [str(file)], disposable=False)
         async with Cluster(
-            backend, contestant, real_clock(), lambda _: random.Random(seed)
+            backend, variant, real_clock(), lambda _: random.Random(seed)
         ) as cluster:
             await cluster.prepare(loss_percent)
-            found = await play(cluster, pace, tell)
+            found = await run_scenario(cluster, pace, report)
             if pace.starve_s:
-                tell("starving some nodes of CPU time")
+                report("starving some nodes of CPU time")
                 alarms = await _false_alarms(cluster, pace.starve_s, random.Random(seed))
                 found = {**found, "alarms": [alarms]}
             return found
@@ -58,7 +58,7 @@ def play_with_processes(
         "apiVersion": "podwire.dev/v1alpha1",
         "kind": "Cluster",
         "nodes": nodes,
-        "network": contestant.settings,
+        "network": variant.settings,
         "controlTraffic": "emulated",
     }
     with tempfile.TemporaryDirectory(prefix="podwire-compare-") as folder:
@@ -68,7 +68,7 @@ def play_with_processes(
 
 
 async def _false_alarms(cluster: Cluster, seconds: float, rng: random.Random) -> int:
-    """Starve a third of the nodes, and count how often a healthy node loses its route to another."""
+    """Starve a third of the nodes; count how often healthy nodes lose routes to each other."""
     running = cluster.nodes[:-1]
     starved = running[: max(1, len(running) // 3)]
     healthy = running[len(starved) :]

@@ -1,4 +1,4 @@
-"""Plays the story many times, on all processors."""
+"""Runs the scenario many times, on all processors."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.compare.figures import Run, Setting
-from podwire.emulator.compare.processes import play_with_processes
+from podwire.emulator.compare.processes import run_with_processes
 from podwire.emulator.compare.scenario import Pace
 from podwire.emulator.compare.variants import find
-from podwire.emulator.compare.virtual import play_in_virtual_time
+from podwire.emulator.compare.virtual import run_in_virtual_time
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from podwire.emulator.compare.scenario import Values
 
-    Play = Callable[["Job", Pace, Callable[[str], None]], Values]
+    Runner = Callable[["Job", Pace, Callable[[str], None]], Values]
 
 VIRTUAL_TIME: Final = "virtual time"
 PROCESSES: Final = "processes"
@@ -79,7 +79,7 @@ def pace_of(nodes: int, repeats_s: float) -> Pace:
 
 
 def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
-    """Play all jobs, and return each with its result as it comes.
+    """Run all jobs, and return each with its result as it comes.
 
     Those with processes come last, one after the other, as they share the processors.
     """
@@ -98,7 +98,7 @@ def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
 
 
 def _prepare(folder: str) -> None:
-    """Leave Ctrl-C to the caller, and warnings of nodes that die in the story to nobody.
+    """Leave Ctrl-C to the caller, and warnings of nodes that die in the scenario to nobody.
 
     ``folder`` is for temporary files: the caller removes it, also if it ends this process.
     """
@@ -108,14 +108,14 @@ def _prepare(folder: str) -> None:
 
 
 def _run_virtual(job: Job) -> tuple[Job, Run | Failure]:
-    def play(job: Job, pace: Pace, tell: Callable[[str], None]) -> Values:
-        return play_in_virtual_time(
+    def runner(job: Job, pace: Pace, report: Callable[[str], None]) -> Values:
+        return run_in_virtual_time(
             find(job.network),
             pace,
             nodes=job.setting.nodes,
             loss=job.setting.loss_percent / 100,
             seed=job.seed,
-            tell=tell,
+            report=report,
         )
 
     repeats_s = find(job.network).network.repeats_s(job.setting.nodes)
@@ -123,29 +123,29 @@ def _run_virtual(job: Job) -> tuple[Job, Run | Failure]:
     if job.setting.loss_percent:
         # What is sent again hides what a change costs.
         pace = dataclasses.replace(pace, watch_s=0.0)
-    return job, _run(job, pace, play)
+    return job, _run(job, pace, runner)
 
 
-def _with_processes(job: Job, pace: Pace, tell: Callable[[str], None]) -> Values:
-    return play_with_processes(
+def _with_processes(job: Job, pace: Pace, report: Callable[[str], None]) -> Values:
+    return run_with_processes(
         find(job.network),
         pace,
         nodes=job.setting.nodes,
         loss_percent=job.setting.loss_percent,
         seed=job.seed,
-        tell=tell,
+        report=report,
     )
 
 
-def _run(job: Job, pace: Pace, play: Play) -> Run | Failure:
+def _run(job: Job, pace: Pace, runner: Runner) -> Run | Failure:
     began = time.monotonic()
 
-    def tell(what: str) -> None:
+    def report(what: str) -> None:
         if time.monotonic() - began > LONG_S:
             print(f"  {job}: {what}", file=sys.stderr, flush=True)
 
     try:
-        values = play(job, pace, tell)
+        values = runner(job, pace, report)
     except (PodwireError, AssertionError, TimeoutError) as error:
         return Failure(job, str(error) or type(error).__name__)
     return Run(job.network, job.setting, values, pace.limits)

@@ -1,4 +1,4 @@
-"""The story that every network goes through, and what is measured in it."""
+"""The failure scenario that is run on every network, and its measurements."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from podwire.emulator.compare.cluster import Cluster
 
     # By the names of FIGURES: a value for each node, machine, or change.  ``inf``: not within the
-    # limit of the story.
+    # limit of the scenario.
     Values = Mapping[str, Sequence[float]]
 
 
 @dataclass(frozen=True)
 class Quantity:
-    """One thing that is measured."""
+    """A measured quantity."""
 
     title: str
     unit: str
@@ -47,7 +47,7 @@ FIGURES: Final = {
 
 @dataclass(frozen=True)
 class Pace:
-    """How long the story waits for things, in seconds."""
+    """The timeouts and durations of the scenario, in seconds."""
 
     # For a change to arrive everywhere.
     change_s: float
@@ -55,20 +55,20 @@ class Pace:
     death_s: float
     # How long the link stays broken, 0 to leave that part out.
     break_s: float
-    # How long the idle cluster is watched, after it has had time to spread the news of its start.
+    # How long the idle cluster is watched, after its startup traffic has settled.
     idle_s: float
-    # Between two looks at the same thing, at first.
+    # The initial polling interval.
     look_s: float
     settle_s: float = 15.0
-    # How long to count what machines send for a change, 0 to leave that out.  Gossip and Weave tell
-    # all they know each half a minute: so that counts once, as in the same time without a change.
+    # How long to count what machines send for a change, 0 to skip it.  Gossip and Weave send their
+    # full state every 30 s, so that is counted once, as in the idle baseline.
     watch_s: float = 30.0
-    # How long some nodes get hardly any processor time; only processes can.
+    # How long some nodes are starved of CPU time; only with processes.
     starve_s: float = 0.0
 
     @property
     def limits(self) -> Mapping[str, float]:
-        """When each wait is given up."""
+        """The timeout of each measurement."""
         change, death = self.change_s, self.death_s
         waits = {"join": change, "block": change, "withdrawn": change}
         waits |= {"crash": death, "poweroff": death}
@@ -77,7 +77,7 @@ class Pace:
 
 # Addresses in a block, where networks have blocks: so few that some pods fill one.
 BLOCK_SIZE: Final = 8
-# How inexact a time may be, so that long waits need few looks.
+# The relative error of a time, so that long waits need few polls.
 INEXACT: Final = 0.005
 # Networks that give back unused blocks by themselves do it within this time.
 UNUSED_S: Final = 60.0
@@ -90,52 +90,52 @@ PING_EVERY_S: Final = 0.2
 HEAL_S: Final = 10.0
 
 
-async def play(cluster: Cluster, pace: Pace, tell: Callable[[str], None]) -> Values:
-    """Play the story; ``tell`` is called with what happens next.
+async def run_scenario(cluster: Cluster, pace: Pace, report: Callable[[str], None]) -> Values:
+    """Run the scenario; ``report`` is called before each step.
 
     The values of "octets" and "packets" are in the order of ``Cluster.traffic``.
     """
     *others, last = cluster.nodes
-    story = _Story(cluster, pace)
-    tell("starting the first pods")
+    scenario = _Scenario(cluster, pace)
+    report("starting the first pods")
     here, there = await cluster.add_pod(others[0]), await cluster.add_pod(others[1])
-    await story.reached(others, here)
-    await story.reached(others, there)
+    await scenario.reached(others, here)
+    await scenario.reached(others, there)
     await asyncio.sleep(pace.settle_s)
-    tell("a node starts")
+    report("a node starts")
     since = cluster.now()
     await cluster.start(last)
     pod = await cluster.add_pod(last)
-    found: dict[str, Sequence[float]] = {"join": await story.reached(others, pod, since)}
-    tell("idle")
-    found |= await story.idle()
-    tell("a subnet is added")
-    found["block"], newest = await story.new_block(there)
+    found: dict[str, Sequence[float]] = {"join": await scenario.reached(others, pod, since)}
+    report("idle")
+    found |= await scenario.idle()
+    report("a subnet is added")
+    found["block"], newest = await scenario.new_block(there)
     if pace.watch_s:
-        costs, newest = await story.cost_of_block(newest, found)
+        costs, newest = await scenario.cost_of_block(newest, found)
         found |= costs
-    tell("a subnet is withdrawn")
-    found |= await story.unused_block(newest)
+    report("a subnet is withdrawn")
+    found |= await scenario.unused_block(newest)
     if pace.break_s:
-        tell("a link fails")
-        found |= await story.broken_link(here, there)
-    tell("a node crashes")
+        report("a link fails")
+        found |= await scenario.broken_link(here, there)
+    report("a node crashes")
     since = cluster.now()
     await cluster.crash(last)
-    found["crash"] = await story.forgotten(others, pod, since)
+    found["crash"] = await scenario.forgotten(others, pod, since)
     await cluster.start(last)
     pod = await cluster.add_pod(last)
-    await story.reached(others, pod)
-    tell("a node loses power")
+    await scenario.reached(others, pod)
+    report("a node loses power")
     since = cluster.now()
     await cluster.power_off(last)
-    found["poweroff"] = await story.forgotten(others, pod, since)
+    found["poweroff"] = await scenario.forgotten(others, pod, since)
     if "withdrawn" not in found and math.inf in found["poweroff"]:
-        found |= await story.subnet_of_dead_node(others, pod)
+        found |= await scenario.subnet_of_dead_node(others, pod)
     return found
 
 
-class _Story:
+class _Scenario:
     def __init__(self, cluster: Cluster, pace: Pace) -> None:
         self._cluster = cluster
         self._pace = pace
@@ -147,7 +147,7 @@ class _Story:
         since: float,
         limit_s: float,
     ) -> list[float]:
-        """Seconds from ``since`` until something holds, for each of some nodes."""
+        """Return the seconds from ``since`` until a condition is true, for each node."""
         cluster = self._cluster
 
         async def one(node: str) -> float:
@@ -163,7 +163,7 @@ class _Story:
     async def reached(
         self, nodes: Sequence[str], pod: Pod, since: float | None = None
     ) -> list[float]:
-        """When each node got an answer from a pod."""
+        """Return when each node first got a response from a pod."""
 
         def is_reached(node: str) -> Awaitable[bool]:
             return self._cluster.ping(Pod(node, ""), pod.ip, self._pace.look_s)
@@ -175,7 +175,7 @@ class _Story:
     async def forgotten(
         self, nodes: Sequence[str], pod: Pod, since: float, limit_s: float | None = None
     ) -> list[float]:
-        """When each node stopped to send packets to a pod that is gone with its node or block."""
+        """Return when each node stopped routing to a pod whose node or block is gone."""
 
         async def is_forgotten(node: str) -> bool:
             return not await self._cluster.has_route(node, pod)
@@ -189,7 +189,7 @@ class _Story:
         await asyncio.sleep(PAUSE_S)
 
     async def new_block(self, newest: Pod) -> tuple[list[float], Pod]:
-        """See when a pod in a node's next block is reached, and return that pod, too."""
+        """Return when a pod in a node's next block became reachable, and that pod."""
         cluster = self._cluster
         await self._fill_block(newest)
         since = cluster.now()
@@ -197,7 +197,7 @@ class _Story:
         return await self.reached(cluster.nodes, pod, since), pod
 
     async def cost_of_block(self, newest: Pod, idle: Values) -> tuple[Values, Pod]:
-        """Count what machines send for one more block, beyond ``idle``; nobody pings meanwhile."""
+        """Count what machines send for one more block, above ``idle`` and without pings."""
         cluster = self._cluster
         await self._fill_block(newest)
         since, before = cluster.now(), await cluster.traffic()
@@ -213,9 +213,9 @@ class _Story:
         return costs, pod
 
     async def unused_block(self, pod: Pod) -> Values:
-        """Delete the only pod of a block, and see when others stop to route to that block.
+        """Delete the only pod of a block, and measure when other nodes stop routing to it.
 
-        The time begins when the node itself gives it up.  Returns nothing if there are no blocks.
+        The time starts when the node releases the block.  Returns nothing if there are no blocks.
         """
         cluster = self._cluster
         await cluster.remove_pod(pod)
@@ -231,14 +231,14 @@ class _Story:
         return {"withdrawn": await self.forgotten(others, pod, since, self._pace.change_s)}
 
     async def subnet_of_dead_node(self, nodes: Sequence[str], pod: Pod) -> Values:
-        """Take the subnet from a dead node, if the network leaves that to people."""
+        """Release a dead node's subnet, if the network leaves that to an administrator."""
         since = self._cluster.now()
         if not await self._cluster.withdraw(pod):
             return {}
         return {"withdrawn": await self.forgotten(nodes, pod, since, self._pace.change_s)}
 
     async def idle(self) -> Values:
-        """What machines send while nothing happens."""
+        """Measure the traffic of an idle cluster."""
         seconds = self._pace.idle_s
         await asyncio.sleep(self._pace.settle_s)
         before = await self._cluster.traffic()
@@ -265,7 +265,7 @@ class _Story:
     async def _pings(
         self, here: Pod, there: Pod, seconds: float, *, until_answered: bool = False
     ) -> list[bool]:
-        """Ping regularly; whether each was answered, in order."""
+        """Ping periodically, and return whether each ping got a response."""
         cluster = self._cluster
         end = cluster.now() + seconds
         answers: list[bool] = []
@@ -277,5 +277,5 @@ class _Story:
 
 
 def _first(answers: Sequence[bool]) -> float:
-    """Seconds until the first ping that was answered."""
+    """Return the seconds until the first response."""
     return answers.index(True) * PING_EVERY_S if True in answers else math.inf

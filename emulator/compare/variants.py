@@ -19,7 +19,7 @@ BLOCK_LENGTH: Final = 33 - BLOCK_SIZE.bit_length()
 
 
 @dataclass(frozen=True)
-class Contestant:
+class Variant:
     """A network with its settings, as the cluster file has them."""
 
     settings: dict[str, Any] = field(default_factory=dict)
@@ -35,19 +35,19 @@ class Contestant:
         return not self.network.discovers_nodes
 
 
-def known() -> dict[str, Contestant]:
+def known() -> dict[str, Variant]:
     """All that Podwire's own networks bring, by the names of their columns."""
     found = {}
     for name in networks.NAMES:
         kind = networks.find(name)
         for column, fields in kind.variants(BLOCK_LENGTH).items():
-            largest = kind.largest_compared(column) or Contestant.largest
-            found[column] = Contestant({"type": name, **fields}, largest)
+            largest = kind.largest_compared(column) or Variant.largest
+            found[column] = Variant({"type": name, **fields}, largest)
     return found
 
 
-def find(name: str) -> Contestant:
-    """A contestant, or any other pod network with its defaults; raises UsageError."""
+def find(name: str) -> Variant:
+    """A variant, or any other pod network with its defaults; raises UsageError."""
     found = known().get(name)
     if found is None:
         try:
@@ -56,5 +56,5 @@ def find(name: str) -> Contestant:
             # Such as Calico's reflectors.
             more = ", ".join(name for name in known() if name not in networks.NAMES)
             raise UsageError(f"{error}; variants for comparison: {more}") from None
-        return Contestant({"type": name})
+        return Variant({"type": name})
     return found

@@ -19,7 +19,7 @@ from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.simulated import start_nodes
 from podwire.emulator.compare.cluster import Cluster, Pod
 from podwire.emulator.compare.counters import Traffic
-from podwire.emulator.compare.scenario import play
+from podwire.emulator.compare.scenario import run_scenario
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import parse_ip
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.hosts import Component
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.compare.scenario import Pace, Values
-    from podwire.emulator.compare.variants import Contestant
+    from podwire.emulator.compare.variants import Variant
     from podwire.emulator.net.sim.world import World
 
 # A node starts in milliseconds, but takes longer in a large cluster or on lossy links.
@@ -43,14 +43,14 @@ READY_WITHIN_S: Final = 120.0
 MAX_EMULATED: Final = 50
 
 
-def play_in_virtual_time(
-    contestant: Contestant,
+def run_in_virtual_time(
+    variant: Variant,
     pace: Pace,
     *,
     nodes: int,
     loss: float,
     seed: int,
-    tell: Callable[[str], None],
+    report: Callable[[str], None],
 ) -> Values:
     """Run the scenario on simulated nodes; ``loss`` is the fraction of packets that are dropped.
 
@@ -61,10 +61,10 @@ def play_in_virtual_time(
 
     async def run(world: World) -> Values:
         world.trace.is_kept = False
-        tell("starting nodes")
-        async with _VirtualCluster(world, contestant, nodes) as cluster:
+        report("starting nodes")
+        async with _VirtualCluster(world, variant, nodes) as cluster:
             await cluster.prepare(loss * 100)
-            return await play(cluster, pace, tell)
+            return await run_scenario(cluster, pace, report)
 
     return simulate(run, seed=seed)
 
@@ -76,18 +76,18 @@ def _no_kubernetes(*_: object) -> NoReturn:
 class _NetworkNodes(Machines):
     """The nodes of ``start_nodes``; the last one is not booted."""
 
-    def __init__(self, world: World, contestant: Contestant, count: int) -> None:
-        self._world, self._contestant, self._count = world, contestant, count
+    def __init__(self, world: World, variant: Variant, count: int) -> None:
+        self._world, self._variant, self._count = world, variant, count
         self._root = Path(tempfile.mkdtemp(prefix="nodes-"))
         self.by_name: dict[str, SimulatedNode] = {}
 
     async def start(self) -> None:
         nodes = await start_nodes(
             self._world,
-            self._contestant.network,
+            self._variant.network,
             self._root,
             count=self._count,
-            etcd=self._contestant.uses_etcd,
+            etcd=self._variant.uses_etcd,
             later=1,
             direct=self._count > MAX_EMULATED,
             within_s=READY_WITHIN_S,
@@ -123,9 +123,9 @@ class _NetworkNodes(Machines):
 class _VirtualCluster(Cluster):
     """Creates sandboxes instead of pods, and polls kernels directly: millions of times in a run."""
 
-    def __init__(self, world: World, contestant: Contestant, count: int) -> None:
-        backend = _NetworkNodes(world, contestant, count)
-        super().__init__(backend, contestant, world.clock, world.rng)
+    def __init__(self, world: World, variant: Variant, count: int) -> None:
+        backend = _NetworkNodes(world, variant, count)
+        super().__init__(backend, variant, world.clock, world.rng)
         self._by_name = backend.by_name
         self._world = world
         self._sandboxes: dict[str, Sandbox] = {}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.compare.processes import play_with_processes
+from podwire.emulator.compare.processes import run_with_processes
 from podwire.emulator.compare.scenario import Pace
 from podwire.emulator.compare.variants import find
 from tests.support.harness import processes_of
@@ -25,13 +25,13 @@ def test_the_story_runs_on_processes_and_leaves_none(
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
     steps: list[str] = []
-    found = play_with_processes(
+    found = run_with_processes(
         find("calico"),
         PACE,
         nodes=3,
         loss_percent=0,
         seed=1,
-        tell=steps.append,
+        report=steps.append,
     )
     assert steps[0] == "starting nodes"
     assert steps[-1] == "a node loses power"

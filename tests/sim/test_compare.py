@@ -10,7 +10,7 @@ import pytest
 from podwire.emulator.compare import virtual
 from podwire.emulator.compare.scenario import Pace
 from podwire.emulator.compare.variants import find, known
-from podwire.emulator.compare.virtual import play_in_virtual_time
+from podwire.emulator.compare.virtual import run_in_virtual_time
 
 if TYPE_CHECKING:
     from podwire.emulator.compare.scenario import Values
@@ -23,7 +23,7 @@ PACE = Pace(change_s=20, death_s=250, break_s=70, idle_s=20, look_s=0.05, watch_
 
 
 def play(name: str) -> Values:
-    return play_in_virtual_time(find(name), PACE, nodes=3, loss=0, seed=1, tell=lambda _: None)
+    return run_in_virtual_time(find(name), PACE, nodes=3, loss=0, seed=1, report=lambda _: None)
 
 
 @pytest.fixture(scope="module")
@@ -82,7 +82,7 @@ def test_without_kernels_between_nodes_the_figures_are_the_same(
     pace = Pace(change_s=20, death_s=12, break_s=0, idle_s=80, look_s=0.05, settle_s=5, watch_s=0)
 
     def play_one() -> Values:
-        return play_in_virtual_time(find(name), pace, nodes=4, loss=0, seed=1, tell=lambda _: None)
+        return run_in_virtual_time(find(name), pace, nodes=4, loss=0, seed=1, report=lambda _: None)
 
     exact = play_one()
     monkeypatch.setattr(virtual, "MAX_EMULATED", 3)

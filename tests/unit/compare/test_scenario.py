@@ -1,4 +1,4 @@
-"""The story of ``podwire compare`` on a cluster that is only made of delays."""
+"""The scenario of ``podwire compare`` on a cluster that is only made of delays."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.compare.cluster import Pod, Traffic
-from podwire.emulator.compare.scenario import INEXACT, Pace, play
+from podwire.emulator.compare.cluster import Pod
+from podwire.emulator.compare.counters import Traffic
+from podwire.emulator.compare.scenario import INEXACT, Pace, run_scenario
 from podwire.emulator.net.sim.world import World, simulate
 
 if TYPE_CHECKING:
@@ -44,9 +45,6 @@ class Delays:
     def now(self) -> float:
         return asyncio.get_running_loop().time()
 
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
     async def start(self, node: str) -> None:
         self.steps.append(f"start {node}")
         self._forgotten_at.pop(node, None)
@@ -59,7 +57,7 @@ class Delays:
         self.steps.append(f"power off {node}")
         self._forgotten_at[node] = self.now() + self._silence_s
 
-    async def cut(self, one: str, other: str) -> None:
+    async def partition(self, one: str, other: str) -> None:
         self.steps.append(f"cut {one} {other}")
         self._cut_at = self.now()
 
@@ -92,7 +90,7 @@ class Delays:
             return False
         return True
 
-    async def has_way(self, node: str, pod: Pod) -> bool:
+    async def has_route(self, node: str, pod: Pod) -> bool:
         if pod.node == "b" and self._unused_at is not None:
             return self.now() < self._unused_at + UNUSED_S + WITHDRAWN_S
         return self.now() < self._forgotten_at.get(pod.node, math.inf)
@@ -109,10 +107,10 @@ class Delays:
 
 
 def played(cluster: Delays) -> Values:
-    async def story(_: World) -> Values:
-        return await play(cluster, PACE, lambda what: None)
+    async def scenario(_: World) -> Values:
+        return await run_scenario(cluster, PACE, lambda what: None)
 
-    return simulate(story)
+    return simulate(scenario)
 
 
 def test_what_is_measured_is_what_the_cluster_does() -> None:
