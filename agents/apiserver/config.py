@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
 
     from podwire.emulator.base.eras import ApiServerBehavior
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
 
     TopologyEvents = Callable[[], AsyncGenerator[Event]]
@@ -101,7 +101,7 @@ class Verdict(NamedTuple):
 class Admission(Protocol):
     """Validates an object before it is stored, in its stored form; pure."""
 
-    def __call__(self, new: Obj, old: Obj | None, others: Iterable[Obj]) -> Verdict:
+    def __call__(self, new: Object, old: Object | None, others: Iterable[Object]) -> Verdict:
         """``old`` is what it replaces, ``others`` are all of its kind."""
 
 

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.storage.store import Store
     from podwire.emulator.host.role import RoleEnv
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Idle client connections are closed after this long; kubectl and agents reconnect by themselves.
 KEEP_ALIVE_S = 300.0
@@ -266,7 +266,7 @@ async def serve_at(
             workers.close()
 
 
-def _trust(config: ApiServerConfig) -> Obj | None:
+def _trust(config: ApiServerConfig) -> Object | None:
     """What extension servers have to know of this one; UsageError without the files."""
     if config.front_proxy is None:
         return None
@@ -301,7 +301,7 @@ def tls_context(config: ApiServerConfig) -> ssl.SSLContext:
     return context
 
 
-def version_info(old: Build | None) -> Obj:
+def version_info(old: Build | None) -> Object:
     """Return the ``/version`` document of an old build, or of the current one."""
     version, commit, date, compiler = old or _BUILD
     major, minor, *_ = version.removeprefix("v").split(".")

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.server import ApiServer
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.entries import Entry
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.resource import Resource
@@ -218,13 +218,13 @@ async def _with_metadata(batches: AsyncIterator[WatchBatch]) -> AsyncIterator[Wa
             yield kept
 
 
-def _has_metadata(obj: Obj) -> bool:
+def _has_metadata(obj: Object) -> bool:
     """Return whether an extension server's object has the name and UID that controllers need."""
     metadata = obj.get("metadata")
     return isinstance(metadata, dict) and bool(metadata.get("name") and metadata.get("uid"))
 
 
-def _shown(resource: ResourceType, entry: Entry) -> Obj:
+def _shown(resource: ResourceType, entry: Entry) -> Object:
     if resource.prepare is not None:
         # Controllers look at the metadata only, which is the same in all versions.
         return {**entry.obj, "apiVersion": resource.group_version}

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.agents.apiserver.rbac.gate import Gate
     from podwire.agents.apiserver.registry.crds import Definitions
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # A request that blocks the event loop for longer is logged.
@@ -77,7 +77,7 @@ class ApiServer:
         nodes: NodeProxy,
         authenticator: Authenticator,
         tokens: ServiceAccountTokens,
-        version: Obj,
+        version: Object,
         rng: random.Random,
         log: logging.Logger,
         *,
@@ -303,7 +303,7 @@ class ApiServer:
         return await httpproxy.serve(self._nodes, call, rest[2:])
 
     async def _review(
-        self, call: Call, review: Callable[[Obj, UserInfo], Obj]
+        self, call: Call, review: Callable[[Object, UserInfo], Object]
     ) -> web.StreamResponse:
         if call.request.method != "POST" or call.name:
             raise method_not_allowed()
@@ -376,12 +376,12 @@ def _require_public(request: Request) -> None:
 
 
 def _recording_user(
-    resource: ResourceType, note: Callable[[Obj, Obj], None], user: Obj
+    resource: ResourceType, note: Callable[[Object, Object], None], user: Object
 ) -> ResourceType:
     """Return a variant of the resource that records the requesting user in new objects."""
     prepare = resource.strategy.prepare_for_create
 
-    def prepare_for_create(obj: Obj) -> None:
+    def prepare_for_create(obj: Object) -> None:
         prepare(obj)
         note(obj, user)
 

@@ -46,14 +46,13 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.record import PodRecord
     from podwire.agents.kubelet.core.sandbox import PodNetwork
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.userland.workloads.image import PulledImage
     from podwire.emulator.userland.workloads.registry import ImageRegistry
-
-    Object = dict[str, Any]
 
 # Pods that are there at the start wait up to a second for the network plugin: so long would their
 # workers back off.

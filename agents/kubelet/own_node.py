@@ -33,10 +33,9 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.sandbox import PodNetwork
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 # nodeStatusReportFrequency of the real kubelet.
 STATUS_REPORT_S = 300.0

@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.agents.kubeproxy.core.model import (
     NO_BACKENDS,
@@ -47,11 +47,10 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.agents.kubeproxy.proxier import NodeNamespace, Proxier
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
-
-    Object = dict[str, Any]
 
 # The protocols whose ports are opened on the host.  SCTP ports get rules, but carry no packets.
 CARRIED_PROTOCOLS: Final = ("tcp", "udp")

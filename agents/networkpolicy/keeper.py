@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
     from podwire.emulator.net.stack.netns import NetNs
 
-    Object = Mapping[str, Any]
 
 # Changes are collected for so long.
 COLLECT_S: Final = 0.02
@@ -49,14 +48,14 @@ class PolicyKeeper:
         self._is_known = asyncio.Event()
         self._informers: SharedInformers | None = None
         # This node's pods and their addresses, which the API server learns later.
-        self._own: dict[str, tuple[str, Object]] = {}
+        self._own: dict[str, tuple[str, Mapping[str, Any]]] = {}
 
-    async def add_pod(self, pod: Object, ip: str) -> None:
+    async def add_pod(self, pod: Mapping[str, Any], ip: str) -> None:
         """A pod of this node has got an address: its policies hold when this returns."""
         await self.until_known(pod)
         self.protect(pod, ip)
 
-    async def until_known(self, pod: Object) -> None:
+    async def until_known(self, pod: Mapping[str, Any]) -> None:
         """Wait for the first list of policies, for at most KNOWN_S."""
         try:
             async with asyncio.timeout(KNOWN_S):
@@ -66,7 +65,7 @@ class PolicyKeeper:
                 "%s: %s starts before the policies are synced", self._layout.program, key_of(pod)
             )
 
-    def protect(self, pod: Object, ip: str) -> None:
+    def protect(self, pod: Mapping[str, Any], ip: str) -> None:
         """Apply the known policies to a new pod of this node."""
         self._own[key_of(pod)] = (ip, pod)
         self._apply()
@@ -143,7 +142,7 @@ class PolicyKeeper:
             self._layout, policies, [pod for pod in found if pod is not None], namespaces
         )
 
-    def _pod(self, obj: Object) -> Pod | None:
+    def _pod(self, obj: Mapping[str, Any]) -> Pod | None:
         """A pod in the pod network, with an address."""
         meta, spec, status = obj["metadata"], obj["spec"], obj.get("status") or {}
         own = self._own.get(key_of(obj))

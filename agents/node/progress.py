@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.client.meta import resource_version
 
 if TYPE_CHECKING:
     from podwire.emulator.base.clock import Clock
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Progress:

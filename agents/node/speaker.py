@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.supervisor import SupervisorClient
@@ -15,9 +15,8 @@ from podwire.emulator.net.addr import address_or_none
 if TYPE_CHECKING:
     from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.stack.devices.base import Device
-
-    Object = dict[str, Any]
 
 # A new owner repeats its gratuitous ARP at this interval for 5 s, in case one is lost.
 REPEAT_S: Final = 1.1

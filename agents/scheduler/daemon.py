@@ -18,16 +18,11 @@ from podwire.agents.scheduler.core.scheduling_queue import (
 from podwire.agents.scheduler.victims import end_victims, pod_reference
 from podwire.agents.scheduler.volumes import VolumeBinder
 from podwire.emulator.base.notices import API_SERVER, level_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    key_of,
-    name_of,
-    namespace_of,
-    uid_of,
-)
+from podwire.emulator.kube.client.meta import is_deleting, key_of, uid_of
 from podwire.emulator.kube.client.podclaims import uses_claim
 from podwire.emulator.kube.client.resource import (
     NODES,
@@ -43,9 +38,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
-
-    Object = dict[str, Any]
 
 # Concurrent bindings; the next pod is scheduled before the last binding is written.
 MAX_BINDING = 16

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.scheduler.core.claims import Assumptions, binding_progress
 from podwire.agents.scheduler.core.static_volumes import match_volumes
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import annotations_of, key_of, name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of, key_of
 from podwire.emulator.kube.client.placement import SELECTED_NODE
 from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
 from podwire.emulator.kube.client.volume_matching import claim_ref, is_reserved_for
 
 if TYPE_CHECKING:
     from podwire.agents.scheduler.core.claims import PodClaims, Storage
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.kube.client.store import Lister
-
-    Object = dict[str, Any]
 
 # Upstream's bindTimeoutSeconds: how long a pod may occupy a node without its volumes.
 BIND_TIMEOUT_S: Final = 600.0

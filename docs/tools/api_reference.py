@@ -13,6 +13,7 @@ import podwire
 from docs.tools import markdown_text as md
 from podwire import images, networks, pytest_plugin
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.kube.apimachinery import objects as api_objects
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.testing import objects, observed, schedule, sync
 from podwire.emulator.testing.serving import programs
@@ -37,7 +38,8 @@ RESULTS: Final = (
 ERRORS: Final = (PodwireError, UsageError, ApiError)
 # Names that appear in signatures but exist only for type checkers, by module.
 ALIASES: Final = {
-    objects: ("Object", "Manifest"),
+    api_objects: ("Object",),
+    objects: ("Manifest",),
     programs: ("Program", "AsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
 }

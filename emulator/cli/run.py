@@ -7,7 +7,7 @@ import contextlib
 import signal
 import sys
 import time
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.join import run_in
@@ -25,9 +25,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.client.joining import Connection
     from podwire.emulator.host.linux.program import Joined
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 # How long a pod may take until it has its network: as long as kubectl waits on a busy machine.
 STARTED_WITHIN_S: Final = 30.0

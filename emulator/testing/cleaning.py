@@ -7,16 +7,16 @@ made and for nothing else.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.kube.apimachinery.kinds.table import load_kinds
-from podwire.emulator.kube.apimachinery.objects import parse_json
+from podwire.emulator.kube.apimachinery.objects import name_of, parse_json
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import labels_of, name_of
+from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.resource import NODES, Resource
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.etcd.client import EtcdClient
@@ -24,9 +24,8 @@ from podwire.etcd.client import EtcdClient
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster import Cluster
-
-    Object = dict[str, Any]
 
 PREFIX: Final = b"/registry/"
 NODE_KEYS: Final = PREFIX + b"minions/"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.resource import SERVICES
@@ -14,11 +14,10 @@ from podwire.emulator.testing.waiting import describe_state, parse_condition
 from podwire.emulator.testing.watching import time_limit, until, until_served
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import Completed
-
-    Object = dict[str, Any]
 
 # How long a cluster has to do what was asked for, unless the caller says otherwise.
 TIMEOUT_S: Final = 30.0

@@ -33,11 +33,10 @@ if TYPE_CHECKING:
 
     import httpx
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.testing.serving.programs import Program
-
-    Object = dict[str, Any]
 
 DNS_NAMESPACE: Final = "kube-system"
 DNS_SERVICE: Final = "kube-dns"

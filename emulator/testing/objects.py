@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.answers import json_object, status_error
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import name_of, namespace_of
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
     Kind,
     find,
@@ -21,9 +21,9 @@ from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
 )
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
 
-    Object = dict[str, Any]
     Manifest = str | os.PathLike[str] | Mapping[str, Any] | Iterable[Mapping[str, Any]]
 
 DISCOVERY: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"

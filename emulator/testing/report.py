@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.faults import injector_of
@@ -20,9 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster import Cluster
-
-    Object = dict[str, Any]
 
 # A report is read by a person: the newest of each, and the rest by podwire and kubectl.
 MAX_EVENTS: Final = 20

@@ -18,12 +18,11 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
     from pathlib import Path
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Trace
     from podwire.emulator.testing.schedule import Timetable
     from podwire.emulator.testing.serving.programs import Program
-
-    Object = dict[str, Any]
 
 T = TypeVar("T")
 

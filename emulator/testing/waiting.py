@@ -10,9 +10,8 @@ from podwire.emulator.kube.apimachinery import jsonpath
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    Object = Mapping[str, Any]
     # None is an object that does not exist.
-    Condition = Callable[[Object | None], bool]
+    Condition = Callable[[Mapping[str, Any] | None], bool]
 
 
 def parse_condition(text: str) -> Condition:
@@ -41,7 +40,7 @@ def parse_condition(text: str) -> Condition:
     )
 
 
-def _status_of(obj: Object | None, condition: str) -> str:
+def _status_of(obj: Mapping[str, Any] | None, condition: str) -> str:
     """The status of a condition in lower case, "" without one."""
     for each in _status(obj).get("conditions") or ():
         if str(each.get("type")).lower() == condition.lower():
@@ -49,18 +48,18 @@ def _status_of(obj: Object | None, condition: str) -> str:
     return ""
 
 
-def _status(obj: Object | None) -> Mapping[str, Any]:
+def _status(obj: Mapping[str, Any] | None) -> Mapping[str, Any]:
     return (obj or {}).get("status") or {}
 
 
-def _matches(obj: Object | None, path: str, wanted: str) -> bool:
+def _matches(obj: Mapping[str, Any] | None, path: str, wanted: str) -> bool:
     if obj is None:
         return False
     found = jsonpath.render(path, obj)
     return found == wanted if wanted else bool(found)
 
 
-def is_ready(obj: Object | None) -> bool:
+def is_ready(obj: Mapping[str, Any] | None) -> bool:
     """Whether an object does what it is for: pods run, rollouts are complete, jobs have ended."""
     if obj is None or (obj.get("metadata") or {}).get("deletionTimestamp"):
         return False
@@ -89,13 +88,13 @@ def is_ready(obj: Object | None) -> bool:
     return True
 
 
-def _is_observed(obj: Object) -> bool:
+def _is_observed(obj: Mapping[str, Any]) -> bool:
     """Whether the status is about the newest spec."""
     generation = (obj.get("metadata") or {}).get("generation", 0)
     return bool(_status(obj).get("observedGeneration", 0) >= generation)
 
 
-def describe_state(obj: Object) -> str:
+def describe_state(obj: Mapping[str, Any]) -> str:
     """What an object that is waited for lacks, and where to read more."""
     status = _status(obj)
     found = [str(status["phase"])] if "phase" in status else []

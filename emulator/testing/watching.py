@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.client.program_pods import ready_addresses
 from podwire.emulator.kube.client.meta import resource_version
@@ -13,11 +13,10 @@ from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.testing.backends.machines import Machines
-
-    Object = dict[str, Any]
 
 
 @contextlib.asynccontextmanager

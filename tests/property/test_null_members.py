@@ -21,7 +21,7 @@ from podwire.emulator.kube.apimachinery.table import TableOptions, table
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 NOW_S: Final = 1_700_000_000.0
@@ -31,7 +31,7 @@ TEMPLATE: Final = {"metadata": {"labels": LABELS}, "spec": POD}
 WORKLOAD: Final = {"selector": {"matchLabels": LABELS}, "template": TEMPLATE}
 JOB: Final = {"template": {"spec": {**POD, "restartPolicy": "Never"}}}
 # Specs that are stored, so that what is laid over them is the only thing wrong.
-SPECS: Final[dict[str, Obj]] = {
+SPECS: Final[dict[str, Object]] = {
     "Pod": POD,
     "DaemonSet": WORKLOAD,
     "Deployment": WORKLOAD,
@@ -46,7 +46,7 @@ _SHAPES: Final = Path(definitions.__file__).with_name("data") / "shapes.json.gz"
 TYPES: Final = json.loads(gzip.decompress(_SHAPES.read_bytes()))
 
 
-def with_a_null(type_name: str, inside: tuple[str, ...] = ()) -> Iterator[Obj]:
+def with_a_null(type_name: str, inside: tuple[str, ...] = ()) -> Iterator[Object]:
     """An object for each list and each map at any depth, with a null in it."""
     if type_name in inside or type_name not in TYPES:
         return

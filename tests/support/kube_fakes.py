@@ -19,12 +19,13 @@ from aiohttp import web
 from podwire.agents.apiserver.definitions import shapes
 from podwire.emulator.base.clock import Clock, real_clock
 from podwire.emulator.base.rng import seeded_rng
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.apimachinery.patch import mergepatch, strategic
 from podwire.emulator.kube.client import resource as resource_constants
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.controller import Controller
 from podwire.emulator.kube.client.informer import Informer
-from podwire.emulator.kube.client.meta import format_time, key_of, name_of, namespace_of
+from podwire.emulator.kube.client.meta import format_time, key_of
 from podwire.emulator.kube.client.resource import PODS, Resource
 from podwire.emulator.kube.client.rest import EVENT_BATCH
 

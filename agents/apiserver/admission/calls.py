@@ -24,7 +24,7 @@ from podwire.emulator.net.aio.stack_http import StackConnector
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Bytes of an answer, which may patch the largest object.
 MAX_RESPONSE_BYTES: Final = 6 * 1024 * 1024
@@ -48,7 +48,7 @@ class WebhookCalls:
         if self._session is not None:
             await self._session.close()
 
-    async def post(self, config: Obj, body: bytes, timeout_s: int) -> bytes:
+    async def post(self, config: Object, body: bytes, timeout_s: int) -> bytes:
         """Ask the webhook of a ``clientConfig``; returns its answer or raises CallError."""
         service = config.get("service")
         if service is None:
@@ -100,7 +100,7 @@ class WebhookCalls:
             raise _UnreachableError(why_not_trusted(error) or _cause(error, address)) from None
 
     async def _post_service(
-        self, service: Obj, url: str, body: bytes, authorities: bytes
+        self, service: Object, url: str, body: bytes, authorities: bytes
     ) -> tuple[int, bytes]:
         namespace, name = str(service["namespace"]), str(service["name"])
         found = self._nodes.peek("services", namespace, name)

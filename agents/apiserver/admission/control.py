@@ -29,12 +29,12 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import Call, RequestInfo
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.worker_pool import WorkerPool
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
     # (user, attributes of SubjectAccessReview) → whether it is allowed, and why.
     Authorize = Callable[[UserInfo, dict[str, str]], tuple[bool, str]]
-    Do = Callable[[Callable[[], Obj | None]], Awaitable[Any]]
+    Do = Callable[[Callable[[], Object | None]], Awaitable[Any]]
 
 MUTATING: Final = "mutatingwebhookconfigurations"
 VALIDATING: Final = "validatingwebhookconfigurations"
@@ -80,7 +80,7 @@ class AdmissionControl:
         self._made: Webhooks | None = None
         self._bound: Policies | None = None
 
-    def _stored(self, directory: str) -> list[Obj]:
+    def _stored(self, directory: str) -> list[Object]:
         return [entry.obj for entry in self._cache.snapshot(directory)]
 
     def _has(self, directory: str) -> bool:
@@ -107,7 +107,7 @@ class AdmissionControl:
                 return True
         return False
 
-    def _namespace(self, name: str) -> Obj | None:
+    def _namespace(self, name: str) -> Object | None:
         entry = self._cache.bucket("namespaces").entries.get(name)
         return None if entry is None else entry.obj
 
@@ -130,7 +130,7 @@ class AdmissionControl:
         return self._bound
 
     async def admit_subresource(
-        self, call: Call, operation: str, obj: Obj, old: Obj | None = None
+        self, call: Call, operation: str, obj: Object, old: Object | None = None
     ) -> RequestInfo:
         """Run admission for a subresource with a separate kind; mutates ``obj`` in place."""
         request_info = call.request_info(
@@ -154,7 +154,7 @@ class AdmissionControl:
             await self.validate(request)
         return request_info
 
-    async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Obj:
+    async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Object:
         """The new object as it will be stored; StatusError if a plug-in rejects it.
 
         One that ``is_changed`` comes from ``mutate_invalid``.
@@ -165,14 +165,14 @@ class AdmissionControl:
         await self.validate(request._replace(obj=obj))
         return obj
 
-    async def mutate_invalid(self, request: AdmissionRequest, error: errors.StatusError) -> Obj:
+    async def mutate_invalid(self, request: AdmissionRequest, error: errors.StatusError) -> Object:
         """An invalid new object as policies and webhooks complete it; ``error`` if they do not."""
         obj = await self._changed(request)
         if obj is None:
             raise error
         return obj
 
-    async def _changed(self, request: AdmissionRequest) -> Obj | None:
+    async def _changed(self, request: AdmissionRequest) -> Object | None:
         """Return the mutated and validated new object, or None if no plug-in changed it."""
         obj = request.obj or {}
         patched = await self.mutate(request._replace(obj=_as_sent(obj)))
@@ -186,17 +186,17 @@ class AdmissionControl:
     async def update(
         self,
         request: AdmissionRequest,
-        prepare: Callable[[Obj, Obj | None], Obj | None],
-        change: Callable[[Obj], Obj],
+        prepare: Callable[[Object, Object | None], Object | None],
+        change: Callable[[Object], Object],
         do: Do,
-    ) -> Obj | None:
+    ) -> Object | None:
         """A changed object as it will be stored; None if nothing changes.
 
         ``prepare`` makes it of the old one and maybe of what others want, ``change`` is what the
         client wants, ``do`` runs such functions.
         """
         old = request.old or {}
-        new: Obj | None = None
+        new: Object | None = None
         invalid: errors.StatusError | None = None
         try:
             new = await do(partial(prepare, old, None))
@@ -216,7 +216,7 @@ class AdmissionControl:
         await self.validate(request._replace(obj=new or old))
         return new
 
-    async def mutate(self, request: AdmissionRequest) -> Obj | None:
+    async def mutate(self, request: AdmissionRequest) -> Object | None:
         """Apply mutating policies, then webhooks; return None if the object is unchanged."""
         has_policies, has_hooks = self._has(MUTATING_BINDINGS), self._has(MUTATING)
         if request.is_exempt or not (has_policies or has_hooks):
@@ -256,7 +256,7 @@ class AdmissionControl:
             if (each.group, each.plural) == (resource.group, resource.plural)
         ]
 
-    def namespace(self, request: AdmissionRequest) -> Obj | None:
+    def namespace(self, request: AdmissionRequest) -> Object | None:
         """The object's namespace, None if it is in none."""
         return self._namespace(request.namespace) if request.resource.namespaced else None
 
@@ -268,21 +268,23 @@ class AdmissionControl:
         # What a webhook converts is validated as it was sent.
         return other if other is None or other.prepare is None else None
 
-    def converted(self, request: AdmissionRequest, obj: Obj | None, version: str) -> Obj | None:
+    def converted(
+        self, request: AdmissionRequest, obj: Object | None, version: str
+    ) -> Object | None:
         """The object in another version of its resource."""
         other = self._other(request, version)
         if obj is None or other is None or obj.get("kind") != request.resource.kind:
             return obj
         return from_storage(other, to_storage(request.resource, obj))
 
-    def restored(self, request: AdmissionRequest, obj: Obj, version: str) -> Obj:
+    def restored(self, request: AdmissionRequest, obj: Object, version: str) -> Object:
         """Undo ``converted``."""
         other = self._other(request, version)
         if other is None or obj.get("kind") != request.resource.kind:
             return obj
         return from_storage(request.resource, to_storage(other, obj))
 
-    def types(self, request: AdmissionRequest, obj: Obj) -> tuple[ResourceType, Types]:
+    def types(self, request: AdmissionRequest, obj: Object) -> tuple[ResourceType, Types]:
         """The resource in the object's version, and its types."""
         resource = request.resource
         group, _, version = str(obj.get("apiVersion") or resource.group_version).rpartition("/")
@@ -294,7 +296,7 @@ class AdmissionControl:
         name = f"{group.partition('.')[0] or 'core'}.{version}.{obj.get('kind')}"
         return resource, Types(shapes(), name)
 
-    def names(self, request: AdmissionRequest, version: str, uid: str) -> Obj:
+    def names(self, request: AdmissionRequest, version: str, uid: str) -> Object:
         """The variables of expressions."""
         from podwire.emulator.kube.apimachinery.cel.authorization import (
             Decision,
@@ -340,7 +342,7 @@ class AdmissionControl:
             if isinstance(template, dict):
                 self._secure_pod(request, template, enforces=False)
 
-    def _secure_pod(self, request: AdmissionRequest, pod: Obj, *, enforces: bool) -> None:
+    def _secure_pod(self, request: AdmissionRequest, pod: Object, *, enforces: bool) -> None:
         labels = dig(self._namespace(request.namespace), "metadata", "labels")
         limits, _ = podsecurity.limits_of(labels)
         meta, spec = pod.get("metadata") or {}, pod.get("spec") or {}
@@ -386,7 +388,7 @@ class AdmissionControl:
         )
 
 
-def _as_sent(obj: Obj) -> Obj:
+def _as_sent(obj: Object) -> Object:
     """A new object without the identity that it gets after webhooks have seen it."""
     meta = {key: value for key, value in obj["metadata"].items() if key not in _IDENTITY[2:]}
     base = meta.get("generateName")
@@ -402,11 +404,11 @@ def _some(names: list[str]) -> str:
     return f"{min(names)}{more}"
 
 
-def _pods_differ(new: Obj, old: Obj) -> bool:
+def _pods_differ(new: Object, old: Object) -> bool:
     """Whether an update changes what the standards look at: containers and their images."""
     keys = ("containers", "initContainers", "ephemeralContainers")
 
-    def looked_at(pod: Obj) -> Any:
+    def looked_at(pod: Object) -> Any:
         return [[(c.get("name"), c.get("image")) for c in items(pod, "spec", key)] for key in keys]
 
     return bool(looked_at(new) != looked_at(old))

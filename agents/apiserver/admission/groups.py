@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import Admission
     from podwire.agents.apiserver.storage.cache import Cache
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -26,7 +26,7 @@ class GroupAdmission:
         self._cache = cache
         self._admissions = admissions
 
-    def verdict(self, resource: ResourceType, new: Obj, old: Obj | None = None) -> Verdict:
+    def verdict(self, resource: ResourceType, new: Object, old: Object | None = None) -> Verdict:
         """Return the result of the admission of the resource's group."""
         admission = self._admissions.get(resource.group)
         if admission is None:
@@ -35,7 +35,7 @@ class GroupAdmission:
         before = None if old is None else to_storage(resource, old)
         return admission(to_storage(resource, new), before, others)
 
-    def enforce(self, resource: ResourceType, new: Obj, old: Obj | None) -> None:
+    def enforce(self, resource: ResourceType, new: Object, old: Object | None) -> None:
         """Remove unknown fields from ``new``; raises StatusError 422 for invalid ones."""
         verdict = self.verdict(resource, new, old)
         for *path, field in verdict.unknown:

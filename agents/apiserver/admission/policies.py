@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionContext, AdmissionRequest
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # Where policies are stored, and their bindings.
@@ -46,8 +46,8 @@ class ConfigurationError(Exception):
 class _Bound(NamedTuple):
     """A policy that is meant for a request, in the version that it names, and why."""
 
-    policy: Obj
-    binding: Obj
+    policy: Object
+    binding: Object
     version: str
 
 
@@ -55,7 +55,7 @@ class Policies:
     """Those of both kinds."""
 
     def __init__(
-        self, stored: Callable[[str], list[Obj]], registry: Registry, context: AdmissionContext
+        self, stored: Callable[[str], list[Object]], registry: Registry, context: AdmissionContext
     ) -> None:
         """``stored`` has all objects of a directory."""
         self._stored = stored
@@ -79,7 +79,7 @@ class Policies:
             if version and (own is None or self._meant(own, request, versions)):
                 yield _Bound(policy, binding, version)
 
-    def _meant(self, match: Obj, request: AdmissionRequest, versions: list[str]) -> str:
+    def _meant(self, match: Object, request: AdmissionRequest, versions: list[str]) -> str:
         """The version that a policy or binding names for the request, "" if it is not meant."""
         policy = str(match.get("matchPolicy") or "")
         if not selectors_fit(match, request, self._context.namespace(request)):
@@ -91,7 +91,7 @@ class Policies:
             version_meant(rules, request, versions, policy) if rules else request.resource.version
         )
 
-    def _parameter_kind(self, policy: Obj) -> ResourceType | None:
+    def _parameter_kind(self, policy: Object) -> ResourceType | None:
         """None if a policy has no parameters; ConfigurationError if there is no such kind."""
         kind = dig(policy, "spec", "paramKind")
         if kind is None:
@@ -107,8 +107,8 @@ class Policies:
         )
 
     def _parameters(
-        self, resource: ResourceType | None, binding: Obj, namespace: str
-    ) -> list[Obj | None]:
+        self, resource: ResourceType | None, binding: Object, namespace: str
+    ) -> list[Object | None]:
         """The parameters of a binding; ConfigurationError if they are missing."""
         reference = dig(binding, "spec", "paramRef")
         if resource is None or reference is None:
@@ -120,7 +120,7 @@ class Policies:
                 "resources"
             )
         selector = from_label_selector(reference["selector"]) if reference.get("selector") else None
-        found: list[Obj | None] = [
+        found: list[Object | None] = [
             from_storage(resource, obj)
             for obj in sorted(self._stored(resource.directory), key=name_of)
             if str(dig(obj, "metadata", "namespace") or "") == where
@@ -205,7 +205,7 @@ class Policies:
     def _invoke(
         self,
         bound: _Bound,
-        parameters: Obj | None,
+        parameters: Object | None,
         request: AdmissionRequest,
         round_: Reinvocation,
     ) -> tuple[AdmissionRequest, list[str]]:
@@ -244,11 +244,11 @@ class Policies:
         return request, errors
 
 
-def _policy_name(binding: Obj) -> str:
+def _policy_name(binding: Object) -> str:
     return str(dig(binding, "spec", "policyName"))
 
 
-def _place(obj: Obj) -> tuple[str, str]:
+def _place(obj: Object) -> tuple[str, str]:
     return str(dig(obj, "metadata", "namespace") or ""), name_of(obj)
 
 

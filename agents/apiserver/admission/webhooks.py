@@ -24,20 +24,20 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.reinvocation import Reinvocation
     from podwire.agents.apiserver.admission.core.request import AdmissionContext, AdmissionRequest
     from podwire.agents.apiserver.storage.worker_pool import WorkerPool
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Caller(Protocol):
     """Sends requests to webhooks."""
 
-    async def post(self, config: Obj, body: bytes, timeout_s: int) -> bytes:
+    async def post(self, config: Object, body: bytes, timeout_s: int) -> bytes:
         """Returns the answer, or raises CallError."""
 
 
 class _Call(NamedTuple):
     """A webhook that a request concerns, in the version that its rules name."""
 
-    hook: Obj
+    hook: Object
     version: str
 
 
@@ -58,7 +58,7 @@ class Webhooks:
         self._log = log
         self._workers = workers
 
-    async def _concerned(self, hook: Obj, request: AdmissionRequest) -> _Call | None:
+    async def _concerned(self, hook: Object, request: AdmissionRequest) -> _Call | None:
         """Whether to ask a webhook; StatusError if that cannot be told."""
         versions = self._context.versions(request)
         policy = str(hook.get("matchPolicy") or "")
@@ -110,7 +110,7 @@ class Webhooks:
         return result
 
     async def mutate(
-        self, configurations: Iterable[Obj], request: AdmissionRequest, round_: Reinvocation
+        self, configurations: Iterable[Object], request: AdmissionRequest, round_: Reinvocation
     ) -> AdmissionRequest:
         """The request with its object as mutating webhooks want it."""
         round_.begin(request.obj)
@@ -126,7 +126,7 @@ class Webhooks:
         return request
 
     async def _mutate_one(
-        self, hook: Obj, request: AdmissionRequest
+        self, hook: Object, request: AdmissionRequest
     ) -> tuple[AdmissionRequest, bool]:
         call = await self._concerned(hook, request)
         result = None if call is None else await self._invoke(call, request, mutates=True)
@@ -147,7 +147,7 @@ class Webhooks:
         new = self._context.restored(request, patched, call.version)
         return request._replace(obj=new), new != request.obj
 
-    async def validate(self, configurations: Iterable[Obj], request: AdmissionRequest) -> None:
+    async def validate(self, configurations: Iterable[Object], request: AdmissionRequest) -> None:
         """Ask all validating webhooks at once; StatusError if one refuses."""
         calls = [await self._concerned(hook, request) for _, hook in _hooks(configurations)]
         pending = [self._invoke(call, request, mutates=False) for call in calls if call is not None]
@@ -157,7 +157,7 @@ class Webhooks:
                 raise result
 
 
-def _hooks(configurations: Iterable[Obj]) -> list[tuple[tuple[str, str], Obj]]:
+def _hooks(configurations: Iterable[Object]) -> list[tuple[tuple[str, str], Object]]:
     """With their keys, in the order of their configurations' names."""
     return [
         ((name_of(each), str(hook.get("name"))), hook)

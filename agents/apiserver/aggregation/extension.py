@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import FrontProxy
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # As whom the API server asks for itself.
 AGGREGATOR: Final = UserInfo("system:kube-aggregator", ("system:masters",))
@@ -80,7 +80,7 @@ class Extensions:
             )
         return self._session
 
-    def _context(self, spec: Obj) -> ssl.SSLContext:
+    def _context(self, spec: Object) -> ssl.SSLContext:
         try:
             bundle = base64.b64decode(spec.get("caBundle") or "", validate=True)
         except binascii.Error:
@@ -88,7 +88,7 @@ class Extensions:
         checks = not spec.get("insecureSkipTLSVerify")
         return trusting(bundle, self._identity, checks=checks)
 
-    async def document(self, spec: Obj, path: str, accept: str = "application/json") -> bytes:
+    async def document(self, spec: Object, path: str, accept: str = "application/json") -> bytes:
         """What the server of an APIService says at a path; RefusedError, or one of FAILURES."""
         headers = [("Accept", accept), *user_headers(AGGREGATOR)]
         async with (
@@ -110,7 +110,7 @@ class Extensions:
             return bytes(found)
 
     async def serve(
-        self, request: web.BaseRequest, user: UserInfo, spec: Obj
+        self, request: web.BaseRequest, user: UserInfo, spec: Object
     ) -> web.StreamResponse:
         """Pass a request on, and its answer back; UnreachedError if there is none."""
         headers = passed_on(request.headers.items(), user)
@@ -128,7 +128,7 @@ class Extensions:
             raise UnreachedError(f"error trying to reach service: {cause_of(error)}") from None
 
     async def _upgrade(
-        self, request: web.BaseRequest, headers: Sequence[tuple[str, str]], spec: Obj
+        self, request: web.BaseRequest, headers: Sequence[tuple[str, str]], spec: Object
     ) -> web.StreamResponse:
         """Let client and server speak another protocol than HTTP."""
         reject_foreign_origin(request)
@@ -157,12 +157,12 @@ class Extensions:
         raise AssertionError("the connection is no longer HTTP")
 
 
-def _place(spec: Obj) -> tuple[str, int]:
+def _place(spec: Object) -> tuple[str, int]:
     service = spec["service"]
     return host_of(service["namespace"], service["name"]), int(service.get("port") or HTTPS_PORT)
 
 
-def _base(spec: Obj) -> str:
+def _base(spec: Object) -> str:
     host, port = _place(spec)
     return f"https://{host}:{port}"
 

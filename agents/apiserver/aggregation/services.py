@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import FrontProxy, UserInfo
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 # How often a server that answers is asked again (the resync of upstream's controller).
@@ -56,13 +56,13 @@ _LOCAL: Final = ""
 class Remote:
     """A group and version of another server."""
 
-    def __init__(self, obj: Obj) -> None:
-        self.spec: Obj = obj["spec"]
+    def __init__(self, obj: Object) -> None:
+        self.spec: Object = obj["spec"]
         self.port = int(self.spec["service"].get("port") or HTTPS_PORT)
         self.served = groups.served_elsewhere(obj)
         self.is_available = condition(obj).get("status") == "True"
         # What it said last about its resources, and its OpenAPI document, if somebody has asked.
-        self.resources: list[Obj] = []
+        self.resources: list[Object] = []
         self.openapi: bytes | None = None
         self.retry_s = RETRY_S
         # The revisions of its Service and endpoints when they were looked at last.
@@ -246,7 +246,7 @@ class Aggregation:
             return None
         return again_s
 
-    async def _probe(self, remote: Remote, service: Obj) -> tuple[Obj, float]:
+    async def _probe(self, remote: Remote, service: Object) -> tuple[Object, float]:
         """Have the server tell its resources: the condition, and when to ask again."""
         host = dig(service, "spec", "clusterIP") or dig(service, "spec", "externalName")
         url = f"https://{host}:{remote.port}{remote.path}"

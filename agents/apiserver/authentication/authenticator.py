@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from typing import Protocol
 
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import User
 
     class SignedTokens(Protocol):
@@ -65,7 +65,7 @@ class Authenticator:
             return None
         return replace(account, groups=(*account.groups, _AUTHENTICATED))
 
-    def review(self, obj: Obj, _: User) -> Obj:
+    def review(self, obj: Object, _: User) -> Object:
         """The status of a TokenReview: whose token it has."""
         text = dig(obj, "spec", "token")
         if not text:
@@ -73,7 +73,7 @@ class Authenticator:
         user = self._user_of(str(text).encode())
         if user is None:
             return {"user": {}, "error": "[invalid bearer token, unknown token]"}
-        status: Obj = {"authenticated": True, "user": user_object(user)}
+        status: Object = {"authenticated": True, "user": user_object(user)}
         if requested := items(obj, "spec", "audiences"):
             status["audiences"] = requested
         return status
@@ -94,9 +94,9 @@ class Authenticator:
         return None
 
 
-def user_object(user: UserInfo) -> Obj:
+def user_object(user: UserInfo) -> Object:
     """Return a user in the form that reviews use."""
-    info: Obj = {"username": user.name}
+    info: Object = {"username": user.name}
     if user.uid:
         info["uid"] = user.uid
     info["groups"] = list(user.groups)

@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
     from cryptography.hazmat.primitives.asymmetric import ec
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
     # plural, namespace, name → the object, None where there is none.
-    Peek = Callable[[str, str, str], Obj | None]
+    Peek = Callable[[str, str, str], Object | None]
 
 ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 DEFAULT_SECONDS: Final = 3600
@@ -88,7 +88,7 @@ class ServiceAccountTokens:
         header = _encoded(dump_json({"alg": _METHOD, "kid": _encoded(digest).decode()}))
         return _Keys(key, public, algorithm, header)
 
-    def issue(self, namespace: str, account: Obj, spec: Obj) -> Obj:
+    def issue(self, namespace: str, account: Object, spec: Object) -> Object:
         """The ``status`` of a TokenRequest.  StatusError 422 for a bad one, 404, 409."""
         seconds = spec.get("expirationSeconds") or DEFAULT_SECONDS
         if not MIN_SECONDS <= seconds <= MAX_SECONDS:
@@ -100,7 +100,7 @@ class ServiceAccountTokens:
             found = [fe.invalid("spec.expirationSeconds", seconds, detail)]
             raise errors.invalid("TokenRequest", "authentication.k8s.io", "", found)
         meta, now = account["metadata"], int(self._now())
-        private: Obj = {
+        private: Object = {
             "namespace": namespace,
             "serviceaccount": {"name": meta["name"], "uid": meta["uid"]},
         }
@@ -120,7 +120,7 @@ class ServiceAccountTokens:
         }
         return {"token": self._sign(claims), "expirationTimestamp": rfc3339(now + seconds)}
 
-    def _bound(self, namespace: str, reference: Obj | None) -> Obj:
+    def _bound(self, namespace: str, reference: Object | None) -> Object:
         if not reference:
             return {}
         kind, name = str(reference.get("kind")), str(reference.get("name"))
@@ -139,7 +139,7 @@ class ServiceAccountTokens:
             raise errors.conflict(plural, "", name, text)
         return {kind.lower(): {"name": name, "uid": uid}}
 
-    def _sign(self, claims: Obj) -> str:
+    def _sign(self, claims: Object) -> str:
         """The claims in compact form: each pod has a token, and a library takes twice the time."""
         from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
@@ -170,7 +170,7 @@ class ServiceAccountTokens:
             ("system:serviceaccounts", f"system:serviceaccounts:{namespace}"),
         )
 
-    def _lives(self, plural: str, namespace: str, reference: Obj) -> bool:
+    def _lives(self, plural: str, namespace: str, reference: Object) -> bool:
         found = self._peek(plural, namespace, reference["name"])
         return found is not None and dig(found, "metadata", "uid") == reference["uid"]
 

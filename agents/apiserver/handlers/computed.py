@@ -8,7 +8,7 @@ from podwire.agents.apiserver.handlers.health import reaches_etcd
 from podwire.agents.apiserver.protocol.negotiate import respond
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.componentstatus import KIND as COMPONENTSTATUS
-from podwire.emulator.kube.apimachinery.objects import Obj, name_of
+from podwire.emulator.kube.apimachinery.objects import Object, name_of
 from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class Computed:
         return self._respond(call, found, (DEPRECATED,))
 
     def _respond(
-        self, call: Call, found: Sequence[Obj], warnings: Sequence[str] = ()
+        self, call: Call, found: Sequence[Object], warnings: Sequence[str] = ()
     ) -> web.StreamResponse:
         form, resource = self._rest.form(call), call.resource
         if call.name:
@@ -61,8 +61,8 @@ class Computed:
         return respond(listed, warnings=warnings)
 
 
-def _component(name: str, error: str) -> Obj:
-    health: Obj = {"type": "Healthy", "status": "False" if error else "True"}
+def _component(name: str, error: str) -> Object:
+    health: Object = {"type": "Healthy", "status": "False" if error else "True"}
     health |= {"error": error} if error else {"message": "ok"}
     meta = {"name": name, "creationTimestamp": None}
     return {"apiVersion": "v1", "kind": "ComponentStatus", "metadata": meta, "conditions": [health]}

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.status import no_such_path
 if TYPE_CHECKING:
     from podwire.agents.apiserver.aggregation.services import Aggregation
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry, ResourceType
 
 GROUP: Final = "apidiscovery.k8s.io"
@@ -84,7 +84,7 @@ class Discovery:
         )
         return respond(data, media=media)
 
-    def _versions(self) -> Obj:
+    def _versions(self) -> Object:
         return {
             "kind": "APIVersions",
             "versions": ["v1"],
@@ -99,7 +99,7 @@ class Discovery:
         served = [served_here(group, version) for group, all_of in here for version in all_of]
         return in_order(served + [each.served for each in self._aggregation.all()])
 
-    def _groups(self) -> Obj:
+    def _groups(self) -> Object:
         groups = []
         for group, versions in self._in_order().items():
             if group:
@@ -109,10 +109,10 @@ class Discovery:
                 groups.append({"name": group, "versions": entries, "preferredVersion": entries[0]})
         return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
 
-    def _resource_list(self, group: str, version: str) -> Obj:
-        out: list[Obj] = []
+    def _resource_list(self, group: str, version: str) -> Object:
+        out: list[Object] = []
         for resource in self._registry.resources(group, version):
-            entry: Obj = {
+            entry: Object = {
                 "name": resource.plural,
                 "singularName": resource.singular,
                 "namespaced": resource.namespaced,
@@ -127,7 +127,7 @@ class Discovery:
                 entry["storageVersionHash"] = _hash(resource)
             out.append(entry)
             for sub in resource.subresources:
-                more: Obj = {
+                more: Object = {
                     "name": f"{resource.plural}/{sub.name}",
                     "singularName": "",
                     "namespaced": resource.namespaced,
@@ -144,13 +144,13 @@ class Discovery:
             "resources": out,
         }
 
-    def _aggregated(self, path: str, version: str) -> Obj:
-        groups: list[Obj] = []
+    def _aggregated(self, path: str, version: str) -> Object:
+        groups: list[Object] = []
         for group, versions in self._in_order().items():
             if bool(group) != (path == "/apis"):
                 continue
             entries = [self._aggregated_version(group, v) for v in versions]
-            metadata: Obj = {"name": group} if group else {}
+            metadata: Object = {"name": group} if group else {}
             metadata["creationTimestamp"] = None
             groups.append({"metadata": metadata, "versions": entries})
         return {
@@ -160,7 +160,7 @@ class Discovery:
             "items": groups,
         }
 
-    def _aggregated_version(self, group: str, version: str) -> Obj:
+    def _aggregated_version(self, group: str, version: str) -> Object:
         if (remote := self._aggregation.find(group, version)) is not None:
             return {
                 "version": version,
@@ -175,13 +175,13 @@ class Discovery:
         }
 
     @staticmethod
-    def _aggregated_resource(resource: ResourceType) -> Obj:
+    def _aggregated_resource(resource: ResourceType) -> Object:
         kind = {
             "group": resource.group,
             "version": resource.version,
             "kind": resource.kind,
         }
-        out: Obj = {
+        out: Object = {
             "resource": resource.plural,
             "responseKind": kind,
             "scope": "Namespaced" if resource.namespaced else "Cluster",

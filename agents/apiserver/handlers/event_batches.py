@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.convert import to_storage
 from podwire.emulator.kube.apimachinery.kinds.core.event import KIND as EVENT
 from podwire.emulator.kube.apimachinery.kinds.core.namespace import KIND as NAMESPACE
 from podwire.emulator.kube.apimachinery.lifecycle import check_namespace, prepare_create
-from podwire.emulator.kube.apimachinery.objects import Obj, dump_json, items, name_of
+from podwire.emulator.kube.apimachinery.objects import Object, dump_json, items, name_of
 
 if TYPE_CHECKING:
     from aiohttp import web
@@ -55,7 +55,7 @@ async def create_events(objects: Objects, call: Call) -> web.StreamResponse:
 
 
 async def _store(
-    objects: Objects, events: list[Obj], namespace: str, request_info: RequestInfo
+    objects: Objects, events: list[Object], namespace: str, request_info: RequestInfo
 ) -> None:
     """Store Events, in one transaction if possible; skip those that already exist."""
     await objects.cache.fresh()

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
     Handle = Callable[[Request, UserInfo], Awaitable[web.StreamResponse]]
 
@@ -38,7 +38,7 @@ MAX_SILENCE_S: Final = 300.0
 MICRO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 
 
-def renewed(lease: Obj, patch: Any) -> Obj | None:
+def renewed(lease: Object, patch: Any) -> Object | None:
     """The patched Lease, if the patch changes its time and nothing else."""
     match patch:
         case {"spec": {"renewTime": str(time), **same}, **more} if not more:

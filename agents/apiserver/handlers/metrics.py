@@ -15,7 +15,7 @@ from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.node import KIND as NODE
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
-from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of
+from podwire.emulator.kube.apimachinery.objects import Object, dig, items, name_of
 from podwire.emulator.kube.apimachinery.table import TableOptions, table
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class Metrics:
     def __init__(self, rest: Rest, nodes: NodeProxy) -> None:
         self._rest = rest
         self._nodes = nodes
-        self._known: dict[str, tuple[float, Obj]] = {}
+        self._known: dict[str, tuple[float, Object]] = {}
         self._requests = asyncio.Semaphore(MAX_REQUESTS)
 
     async def serve(self, call: Call) -> web.StreamResponse:
@@ -70,7 +70,7 @@ class Metrics:
         api_version = call.resource.group_version
         return respond({"kind": kind, "apiVersion": api_version, "metadata": {}, "items": out})
 
-    async def _of_nodes(self, nodes: list[Obj]) -> list[Obj]:
+    async def _of_nodes(self, nodes: list[Object]) -> list[Object]:
         summaries = await self._summaries(map(name_of, nodes))
         out = []
         for node in nodes:
@@ -79,7 +79,7 @@ class Metrics:
                 out.append(_metrics(node, "NodeMetrics", stats, {"usage": _usage(stats)}))
         return out
 
-    async def _of_pods(self, pods: list[Obj]) -> list[Obj]:
+    async def _of_pods(self, pods: list[Object]) -> list[Object]:
         running = [pod for pod in pods if dig(pod, "status", "phase") == "Running"]
         summaries = await self._summaries(str(dig(pod, "spec", "nodeName")) for pod in running)
         known = {
@@ -95,7 +95,7 @@ class Metrics:
                 out.append(_metrics(pod, "PodMetrics", containers[0], {"containers": used}))
         return out
 
-    async def _summaries(self, names: Iterable[str]) -> dict[str, Obj]:
+    async def _summaries(self, names: Iterable[str]) -> dict[str, Object]:
         """The answers of kubelets, by node."""
         wanted = sorted(set(names))
         now = asyncio.get_running_loop().time()
@@ -108,7 +108,7 @@ class Metrics:
                 self._known[name] = (now, summary)
         return {name: self._known[name][1] for name in wanted if name in self._known}
 
-    async def _fetch(self, node: str) -> Obj | None:
+    async def _fetch(self, node: str) -> Object | None:
         try:
             url = f"{self._nodes.kubelet_of(node)}/stats/summary"
             async with (
@@ -116,16 +116,16 @@ class Metrics:
                 asyncio.timeout(TIMEOUT_S),
                 self._nodes.session.get(url) as response,
             ):
-                found: Obj = await response.json()
+                found: Object = await response.json()
                 return found if response.status == 200 else None
         except (errors.StatusError, aiohttp.ClientError, TimeoutError, OSError, ValueError):
             return None
 
 
-def _metrics(source: Obj, kind: str, stats: Obj, more: Obj) -> Obj:
+def _metrics(source: Object, kind: str, stats: Object, more: Object) -> Object:
     meta = source["metadata"]
     kept = ("name", "namespace", "labels")
-    metadata: Obj = {key: meta[key] for key in kept if key in meta}
+    metadata: Object = {key: meta[key] for key in kept if key in meta}
     metadata["creationTimestamp"] = stats["cpu"]["time"]
     return {
         "kind": kind,
@@ -137,7 +137,7 @@ def _metrics(source: Obj, kind: str, stats: Obj, more: Obj) -> Obj:
     }
 
 
-def _usage(stats: Obj) -> dict[str, Any]:
+def _usage(stats: Object) -> dict[str, Any]:
     return {
         "cpu": f"{stats['cpu']['usageNanoCores']}n",
         "memory": f"{stats['memory']['workingSetBytes'] // 1024}Ki",

@@ -18,7 +18,7 @@ from podwire.agents.apiserver.storage.selection import select
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.fielderrors import Text, invalid, required
 from podwire.emulator.kube.apimachinery.lifecycle import DeleteOptions, delete_options
-from podwire.emulator.kube.apimachinery.objects import Obj, apart, dig, dump_json, name_of
+from podwire.emulator.kube.apimachinery.objects import Object, apart, dig, dump_json, name_of
 from podwire.emulator.kube.apimachinery.patch import serverside
 from podwire.emulator.kube.apimachinery.times import rfc3339
 from podwire.emulator.kube.client.rest import EVENT_BATCH
@@ -55,7 +55,7 @@ class Rest:
         return respond(form.one(out), media=form.content_type, request=call.request)
 
     async def admit_subresource(
-        self, call: Call, operation: str, obj: Obj, old: Obj | None = None
+        self, call: Call, operation: str, obj: Object, old: Object | None = None
     ) -> RequestInfo | None:
         """Run admission for a subresource whose kind differs from its parent's.
 
@@ -108,7 +108,7 @@ class Rest:
             call.request.connection, self._cache, call.resource.directory, options, form, selection
         )
 
-    async def read_object(self, call: Call) -> tuple[Obj, list[str]]:
+    async def read_object(self, call: Call) -> tuple[Object, list[str]]:
         """The request's body as an object of the resource's kind, and warnings."""
         resource = call.resource
         media = bodies.media_type(call.request)
@@ -117,7 +117,7 @@ class Rest:
         mode = bodies.validation_mode(call.query)
         data = await call.request.read()
 
-        def decode() -> tuple[Obj, list[str]]:
+        def decode() -> tuple[Object, list[str]]:
             return bodies.check_object(
                 bodies.decode(data, media, resource.schema, resource.kind),
                 kind=resource.kind,
@@ -129,14 +129,14 @@ class Rest:
 
         return await self._workers.run_if_large(len(data), decode)
 
-    def _unknown(self, resource: ResourceType) -> Callable[[Obj], tuple[str, ...]]:
-        def paths(obj: Obj) -> tuple[str, ...]:
+    def _unknown(self, resource: ResourceType) -> Callable[[Object], tuple[str, ...]]:
+        def paths(obj: Object) -> tuple[str, ...]:
             unknown = self.objects.group_admission.verdict(resource, obj).unknown
             return tuple(map(dotted, unknown or resource.strategy.unknown_fields(obj)))
 
         return paths
 
-    def _advice(self, call: Call, obj: Obj, *, is_new: bool = False) -> tuple[str, ...]:
+    def _advice(self, call: Call, obj: Object, *, is_new: bool = False) -> tuple[str, ...]:
         """Warnings about a written object, of its kind and of the group's admission."""
         if not call.request.wants_warnings:
             return ()
@@ -169,7 +169,7 @@ class Rest:
         return await self._respond(call, form, out, warnings, status=201)
 
     async def _respond(
-        self, call: Call, form: Form, out: Obj, warnings: Iterable[str], status: int = 200
+        self, call: Call, form: Form, out: Object, warnings: Iterable[str], status: int = 200
     ) -> web.StreamResponse:
         """Return the response to a write, with the stored object."""
         media = form.content_type
@@ -198,7 +198,7 @@ class Rest:
                 return await self._respond(call, form, made, warnings, status=201)
             raise errors.not_found(call.resource.plural, call.resource.group, call.name)
 
-        def change(_: Obj) -> Obj:
+        def change(_: Object) -> Object:
             return obj
 
         pinned = bool(dig(obj, "metadata", "resourceVersion"))
@@ -227,7 +227,7 @@ class Rest:
         warnings: list[str] = []
         resource = call.resource
 
-        def change(old: Obj) -> Obj:
+        def change(old: Object) -> Object:
             new = apply_patch(media, data, old, resource)
             # What the patch leaves as it is was checked when it was written.
             same = {k: v for k, v in new.items() if resource.schema and v is old.get(k)}
@@ -263,7 +263,7 @@ class Rest:
         data = await call.request.read()
         mode = bodies.validation_mode(call.query)
 
-        def decode() -> tuple[Obj, list[str]]:
+        def decode() -> tuple[Object, list[str]]:
             manifest, warnings = bodies.check_object(
                 bodies.decode(data, YAML, resource.schema, resource.kind),
                 kind=resource.kind,
@@ -304,7 +304,7 @@ class Rest:
                 warnings += [*request_info.warnings, *self._advice(call, made, is_new=True)]
                 return await self._respond(call, form, made, warnings, status=201)
 
-        def change(old: Obj) -> Obj:
+        def change(old: Object) -> Object:
             return serverside.apply(typed, old, manifest, who, now, types, force=force)
 
         out = await self.objects.modify(
@@ -322,7 +322,7 @@ class Rest:
             media = bodies.media_type(call.request)
             decoded = bodies.decode(data, media, "meta.v1.DeleteOptions", "DeleteOptions")
         query = call.query
-        given: Obj = dict(decoded) if isinstance(decoded, dict) else {}
+        given: Object = dict(decoded) if isinstance(decoded, dict) else {}
         if query.get("gracePeriodSeconds"):
             try:
                 given["gracePeriodSeconds"] = int(query["gracePeriodSeconds"])
@@ -350,8 +350,8 @@ class Rest:
         )
 
     @staticmethod
-    def _deleted_status(resource: ResourceType, obj: Obj) -> Obj:
-        details: Obj = {"name": name_of(obj)}
+    def _deleted_status(resource: ResourceType, obj: Object) -> Object:
+        details: Object = {"name": name_of(obj)}
         if resource.group:
             details["group"] = resource.group
         details["kind"] = resource.plural
@@ -383,9 +383,9 @@ class Rest:
         return respond(await form.many(gone, metadata), media=form.content_type)
 
 
-def export(obj: Obj) -> Obj:
+def export(obj: Object) -> Object:
     """``?export=true`` of servers up to 1.17: the object without what a cluster adds."""
-    out: Obj = json.loads(dump_json(obj))
+    out: Object = json.loads(dump_json(obj))
     meta = out["metadata"]
     for key in ("uid", "resourceVersion", "selfLink", "namespace", "deletionTimestamp"):
         meta.pop(key, None)

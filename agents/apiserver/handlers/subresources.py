@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDIN
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.lifecycle import delete_options
-from podwire.emulator.kube.apimachinery.objects import Obj, copy_json, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import Object, copy_json, dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.resources import ResourceType
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
@@ -36,7 +36,7 @@ TOKEN_REQUEST = ResourceType(
 EVICTION = ResourceType("policy", "v1", "Eviction", "evictions", schema="policy.v1.Eviction")
 
 
-async def _read(call: Call, kind: ResourceType) -> Obj:
+async def _read(call: Call, kind: ResourceType) -> Object:
     media = bodies.media_type(call.request)
     if media not in bodies.ACCEPTED:
         raise errors.unsupported_media_type(media, bodies.ACCEPTED)
@@ -54,7 +54,7 @@ async def _read(call: Call, kind: ResourceType) -> Obj:
     return out
 
 
-def scale_of(obj: Obj) -> Obj:
+def scale_of(obj: Object) -> Object:
     """The Scale of a workload."""
     meta = obj["metadata"]
     selector = dig(obj, "spec", "selector")
@@ -62,7 +62,7 @@ def scale_of(obj: Obj) -> Obj:
         text = format_labels(selector)
     else:
         text = format_label_selector(selector)
-    status: Obj = {"replicas": dig(obj, "status", "replicas") or 0}
+    status: Object = {"replicas": dig(obj, "status", "replicas") or 0}
     if text != "<none>":
         status["selector"] = text
     kept = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
@@ -85,7 +85,7 @@ async def scale(rest: Rest, call: Call) -> web.StreamResponse:
     if request.method == "PUT":
         wanted = await _read(call, SCALE)
 
-        def change(old: Obj) -> Obj:
+        def change(old: Object) -> Object:
             return wanted
 
     else:
@@ -94,7 +94,7 @@ async def scale(rest: Rest, call: Call) -> web.StreamResponse:
             raise errors.unsupported_media_type(media, PATCH_TYPES)
         data = await request.read()
 
-        def change(old: Obj) -> Obj:
+        def change(old: Object) -> Object:
             return apply_patch(media, data, scale_of(old), SCALE)
 
     current = await seen(
@@ -105,7 +105,7 @@ async def scale(rest: Rest, call: Call) -> web.StreamResponse:
     await rest.admit_subresource(call, "UPDATE", requested, scale_of(current))
     allowed = dig(requested, "spec", "replicas")
 
-    def set_replicas(old: Obj) -> Obj:
+    def set_replicas(old: Object) -> Object:
         new_scale = change(old)
         replicas = dig(new_scale, "spec", "replicas") if allowed == before else allowed
         replicas = replicas or 0
@@ -149,7 +149,7 @@ async def binding(rest: Rest, call: Call) -> web.StreamResponse:
     annotations = dig(wanted, "metadata", "annotations") or {}
     uid = dig(wanted, "metadata", "uid")
 
-    def bind(pod: Obj) -> Obj:
+    def bind(pod: Object) -> Object:
         meta = pod["metadata"]
         where = "pods/binding"
         if uid and uid != meta.get("uid"):
@@ -238,7 +238,7 @@ async def finalize(rest: Rest, call: Call) -> web.StreamResponse:
     """PUT of ``namespaces/N/finalize``: the namespace controller has emptied it."""
     wanted, warnings = await rest.read_object(call)
 
-    def change(old: Obj) -> Obj:
+    def change(old: Object) -> Object:
         sub(old, "spec")["finalizers"] = copy_json(items(wanted, "spec", "finalizers"))
         return old
 

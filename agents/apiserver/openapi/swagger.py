@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from podwire.agents.apiserver import definitions
 from podwire.agents.apiserver.config import GZIP
-from podwire.emulator.kube.apimachinery.objects import Obj, dump_json, items
+from podwire.emulator.kube.apimachinery.objects import Object, dump_json, items
 from podwire.emulator.kube.apimachinery.release import VERSION
 
 KIND: Final = "x-kubernetes-group-version-kind"
@@ -23,8 +23,8 @@ _PARTS: Final = ("items", "properties", "additionalProperties")
 @functools.lru_cache(maxsize=1)
 def document(custom: tuple[bytes, ...]) -> bytes:
     """The compressed document of the built-in groups and others, which come compressed."""
-    paths: Obj = {}
-    schemas: Obj = {}
+    paths: Object = {}
+    schemas: Object = {}
     for data in (*definitions.all_openapi_v3(), *custom):
         text = zlib.decompress(data, GZIP).replace(b"#/components/schemas/", b"#/definitions/")
         found = json.loads(text)
@@ -39,11 +39,11 @@ def document(custom: tuple[bytes, ...]) -> bytes:
     return zlib.compress(dump_json(out), 1, wbits=GZIP)
 
 
-def definition(schema: Obj) -> Obj:
+def definition(schema: Object) -> Object:
     """A type; one that takes any fields names none, for kubectl refuses others."""
     if schema.get("x-kubernetes-preserve-unknown-fields") is True and KIND in schema:
         return {"type": "object", KIND: schema[KIND]}
-    found: Obj = plain(schema)
+    found: Object = plain(schema)
     return found
 
 
@@ -67,11 +67,11 @@ def plain(schema: Any) -> Any:
     return out | reference
 
 
-def _item(item: Obj) -> Obj:
+def _item(item: Object) -> Object:
     return {verb: _operation(item[verb]) for verb in VERBS if verb in item}
 
 
-def _operation(found: Obj) -> Obj:
+def _operation(found: Object) -> Object:
     """An operation with its body among the parameters."""
     newer = ("parameters", "requestBody", "responses")
     out = {key: value for key, value in found.items() if key not in newer}
@@ -92,7 +92,7 @@ def _operation(found: Obj) -> Obj:
     return out
 
 
-def _schema_of(response: Obj) -> Obj:
+def _schema_of(response: Object) -> Object:
     for each in (response.get("content") or {}).values():
         if "schema" in each:
             return {"schema": each["schema"]}

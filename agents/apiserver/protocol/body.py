@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 ACCEPTED: Final = (JSON, YAML, PROTOBUF)
 VALIDATIONS: Final = ("Ignore", "Warn", "Strict")
@@ -67,7 +67,7 @@ def decode(data: bytes, media: str, schema: str, kind: str) -> Any:
     raise unsupported_media_type(media, ACCEPTED)
 
 
-def _nothing(_: Obj) -> Sequence[str]:
+def _nothing(_: Object) -> Sequence[str]:
     return ()
 
 
@@ -105,8 +105,8 @@ def check_object(
     group_version: str,
     schema: str,
     mode: str,
-    unknown: Callable[[Obj], Sequence[str]] = _nothing,
-) -> tuple[Obj, list[str]]:
+    unknown: Callable[[Object], Sequence[str]] = _nothing,
+) -> tuple[Object, list[str]]:
     """Check kind, version and fields of a decoded object; return it and the warnings to send.
 
     ``unknown`` gives the paths of fields the object must not have, where no schema says it.
@@ -138,13 +138,13 @@ def check_object(
 
 
 def check_fields(
-    obj: Obj,
+    obj: Object,
     *,
     kind: str,
     group_version: str,
     schema: str,
     mode: str,
-    unknown: Callable[[Obj], Sequence[str]] = _nothing,
+    unknown: Callable[[Object], Sequence[str]] = _nothing,
 ) -> list[str]:
     """Check fields against the schema; return the warnings.  StatusError 400."""
     short = group_version.rpartition("/")[2]

@@ -10,7 +10,7 @@ from podwire.agents.apiserver.storage.selection import Selection
 if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.protocol.request import Request
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -19,7 +19,7 @@ class RequestInfo(NamedTuple):
 
     user: UserInfo
     warnings: list[str]
-    options: Obj
+    options: Object
     dry_run: bool = False
     subresource: str = ""
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.negotiate import Accepted
     from podwire.agents.apiserver.storage.entries import Entry, Event
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 META: Final = "meta.k8s.io"
@@ -64,11 +64,11 @@ class Form:
         if self.resource.prepare is not None:
             await self.resource.prepare([entry.obj for entry in entries])
 
-    def convert(self, obj: Obj) -> Obj:
+    def convert(self, obj: Object) -> Object:
         """The version this client asked for."""
         return from_storage(self.resource, obj)
 
-    def one(self, obj: Obj) -> Any:
+    def one(self, obj: Object) -> Any:
         """A single object (already in the client's version) in this form."""
         if self.accepted.kind == "Table":
             meta = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
@@ -83,7 +83,7 @@ class Form:
             return None
         return b"%b%b}\n" % (self._head, entry.body(self._gv, None))
 
-    async def many(self, entries: Sequence[Entry], metadata: Obj) -> bytes:
+    async def many(self, entries: Sequence[Entry], metadata: Object) -> bytes:
         """A list in this form, as JSON with its newline."""
         kind, version, now = self.accepted.kind, self.accepted.version, self._now()
         printer = self.resource.printer
@@ -128,10 +128,10 @@ class Form:
         body = entry.body(self._gv, self._convert)
         return b'{"type":"ADDED","object":%b%b}}\n' % (self._head, body)
 
-    def _special(self, kind: str, obj: Obj) -> bytes:
+    def _special(self, kind: str, obj: Object) -> bytes:
         return dump_json({"type": kind, "object": self._special_object(obj)}) + b"\n"
 
-    def _special_object(self, obj: Obj) -> Obj:
+    def _special_object(self, obj: Object) -> Object:
         version = self.accepted.version
         if self.accepted.kind != "Table":
             return partial_metadata(obj, version)
@@ -142,10 +142,10 @@ class Form:
 
     def bookmark(self, revision: int, annotations: dict[str, str] | None) -> bytes:
         """A BOOKMARK line."""
-        meta: Obj = {"resourceVersion": str(revision), "creationTimestamp": None}
+        meta: Object = {"resourceVersion": str(revision), "creationTimestamp": None}
         if annotations:
             meta["annotations"] = annotations
-        obj: Obj = {
+        obj: Object = {
             "kind": self.resource.kind,
             "apiVersion": self._gv,
             "metadata": meta,

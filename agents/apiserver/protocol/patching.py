@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.status import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 JSON_PATCH: Final = "application/json-patch+json"
@@ -26,7 +26,7 @@ PATCH_TYPES: Final = (JSON_PATCH, MERGE, STRATEGIC, APPLY)
 MAX_JSON_PATCH_OPERATIONS: Final = 10_000
 
 
-def apply_patch(media: str, data: bytes, old: Obj, resource: ResourceType) -> Obj:
+def apply_patch(media: str, data: bytes, old: Object, resource: ResourceType) -> Object:
     """The patched object.  StatusError 400, 415 or 422."""
     try:
         patch = strict.load_patch(data)
@@ -41,7 +41,7 @@ def apply_patch(media: str, data: bytes, old: Obj, resource: ResourceType) -> Ob
         )
         raise bad_request(text if media == STRATEGIC else f"error decoding patch: {text}")
     if media == MERGE:
-        merged: Obj = mergepatch.apply(old, patch)
+        merged: Object = mergepatch.apply(old, patch)
         return merged
     if shapes().type(resource.schema) is None:
         raise unsupported_media_type(media, (JSON_PATCH, MERGE, APPLY))
@@ -51,7 +51,7 @@ def apply_patch(media: str, data: bytes, old: Obj, resource: ResourceType) -> Ob
         raise bad_request(str(error)) from None
 
 
-def json_patch(patch: Any, old: Obj) -> Obj:
+def json_patch(patch: Any, old: Object) -> Object:
     """An object with operations of RFC 6902 applied.  StatusError 400, 413 or 422."""
     if not isinstance(patch, list):
         raise bad_request(

@@ -19,7 +19,7 @@ from podwire.emulator.base.errors import WireError
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
     Tables = Mapping[str, Mapping[str, tuple[str, str, str]]]
 
@@ -147,20 +147,20 @@ class Decoder:
         meta = dict(_fields(_bytes(parts.get(1, b""))))
         return _text(meta.get(1, b"")), _text(meta.get(2, b"")), _bytes(parts.get(2, b""))
 
-    def decode(self, data: bytes, message: str) -> Obj:
+    def decode(self, data: bytes, message: str) -> Object:
         """An enveloped object as JSON, given its message's name (``core.v1.Pod``)."""
         version, kind, raw = self.envelope(data)
         if message not in self._tables:
             raise WireError(f"no protobuf definition of {message}")
-        out: Obj = {"kind": kind, "apiVersion": version}
+        out: Object = {"kind": kind, "apiVersion": version}
         out.update(self._message(raw, message, 0))
         return out
 
-    def _message(self, data: bytes, message: str, depth: int) -> Obj:
+    def _message(self, data: bytes, message: str, depth: int) -> Object:
         if depth > MAX_DEPTH:
             raise WireError(f"protobuf: nested more than {MAX_DEPTH} deep")
         table = self._tables[message]
-        out: Obj = {}
+        out: Object = {}
         for number, value in _fields(data):
             known = table.get(str(number))
             if known is None:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _NOT_PASSED_ON: Final = frozenset(
     (
@@ -100,7 +100,7 @@ async def serve(nodes: NodeProxy, call: Call, path: list[str]) -> web.StreamResp
     return await _forward(nodes, request, url, behind)
 
 
-def _pod(nodes: NodeProxy, pod: Obj, scheme: str, name: str, port: str) -> Address:
+def _pod(nodes: NodeProxy, pod: Object, scheme: str, name: str, port: str) -> Address:
     ip = dig(pod, "status", "podIP")
     if not ip:
         raise bad_request("address not allowed")
@@ -116,7 +116,7 @@ def _pod(nodes: NodeProxy, pod: Obj, scheme: str, name: str, port: str) -> Addre
 
 
 def service_address(
-    nodes: NodeProxy, service: Obj, scheme: str, namespace: str, name: str, port: str
+    nodes: NodeProxy, service: Object, scheme: str, namespace: str, name: str, port: str
 ) -> Address:
     """The way to a ready endpoint of a Service; StatusError 503 if there is none."""
     kubelet, ip, number = service_endpoint(nodes, service, namespace, name, port)
@@ -124,7 +124,7 @@ def service_address(
 
 
 def service_endpoint(
-    nodes: NodeProxy, service: Obj, namespace: str, name: str, port: str
+    nodes: NodeProxy, service: Object, namespace: str, name: str, port: str
 ) -> Endpoint:
     """A ready endpoint of a Service; StatusError 503 if there is none."""
     ports = items(service, "spec", "ports")

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.protocol.streaming import Write
     from podwire.agents.apiserver.storage.lister import Lister
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Registry
 
 UNDERLAY: Final = "podwire.dev/underlay"
@@ -98,7 +98,7 @@ class NodeProxy:
             )
         return self._session
 
-    def target(self, call: Call, pod: Obj) -> Target:
+    def target(self, call: Call, pod: Object) -> Target:
         """Where a pod's container runs; StatusError 400 or 500."""
         container = call.query.get("container") or ""
         names = [
@@ -118,18 +118,18 @@ class NodeProxy:
             raise bad_request(f"container {container} is not valid for pod {call.name}")
         return Target(self.kubelet(pod, call.name), call.namespace, call.name, container)
 
-    def kubelet(self, pod: Obj, name: str) -> str:
+    def kubelet(self, pod: Object, name: str) -> str:
         """The base URL of the pod's kubelet; StatusError."""
         node_name = dig(pod, "spec", "nodeName")
         if not node_name:
             raise bad_request(f"pod {name} does not have a host assigned")
         return self.kubelet_of(str(node_name))
 
-    async def stored(self, plural: str, namespace: str, name: str) -> Obj:
+    async def stored(self, plural: str, namespace: str, name: str) -> Object:
         """An object of the core group; StatusError 404."""
         return await self._lister.current(self._registry.get("", "v1", plural), namespace, name)
 
-    def peek(self, plural: str, namespace: str, name: str) -> Obj | None:
+    def peek(self, plural: str, namespace: str, name: str) -> Object | None:
         """The cached object, None if there is none."""
         return self._lister.peek(self._registry.get("", "v1", plural), namespace, name)
 

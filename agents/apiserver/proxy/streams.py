@@ -22,7 +22,7 @@ from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.protocol.call import Call
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy, Target
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The oldest one has a text where the others have a Status.
 OLDEST: Final = "channel.k8s.io"
@@ -46,7 +46,7 @@ MAX_WAITING_FRAMES: Final = 32
 STREAMS_TIMEOUT_S: Final = 30.0
 
 
-async def serve(nodes: NodeProxy, call: Call, pod: Obj) -> web.StreamResponse:
+async def serve(nodes: NodeProxy, call: Call, pod: Object) -> web.StreamResponse:
     """Answer exec or attach of a pod.  StatusError before the upgrade, a Status channel after."""
     request = call.request.connection
     target = nodes.target(call, pod)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -52,7 +52,7 @@ async def create_defaults(
                 group.create_task(_ensure(objects, resource, obj), name="apiserver.roles")
 
 
-async def _ensure(objects: Objects, resource: ResourceType, obj: Obj) -> None:
+async def _ensure(objects: Objects, resource: ResourceType, obj: Object) -> None:
     name, namespace = name_of(obj), "kube-system" if resource.namespaced else ""
     found = objects.peek(resource, namespace, name)
     if found is None:

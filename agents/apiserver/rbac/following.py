@@ -9,11 +9,11 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.storage.cache import Bucket, Cache
     from podwire.agents.apiserver.storage.entries import Event
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def follow(
-    cache: Cache, directory: str, put: Callable[[Obj], None], drop: Callable[[str, str], None]
+    cache: Cache, directory: str, put: Callable[[Object], None], drop: Callable[[str, str], None]
 ) -> None:
     """Call ``put`` for each object of a kind, now and when it changes.
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.storage.cache import Cache
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Lister, ResourceType, Strategy
 
 
@@ -108,11 +108,11 @@ class Gate:
             return resource
         plural = resource.plural
 
-        def admit(obj: Obj, peek: Lister, rng: random.Random) -> None:
+        def admit(obj: Object, peek: Lister, rng: random.Random) -> None:
             strategy.admit(obj, peek, rng)
             check_write(self._policy, user, plural, obj, None)
 
-        def prepare_for_update(new: Obj, old: Obj) -> None:
+        def prepare_for_update(new: Object, old: Object) -> None:
             strategy.prepare_for_update(new, old)
             check_write(self._policy, user, plural, new, old)
 
@@ -127,7 +127,7 @@ class Gate:
         assert approval.update is not None
         decide = approval.update
 
-        def update(new: Obj, old: Obj) -> Obj:
+        def update(new: Object, old: Object) -> Object:
             signer = str(old["spec"].get("signerName", ""))
             names = (signer, f"{signer.partition('/')[0]}/*")
             attributes = (Attributes("approve", resource.group, "signers", name=n) for n in names)
@@ -140,7 +140,7 @@ class Gate:
         others = tuple(each for each in resource.subresources if each is not approval)
         return resource._replace(subresources=(mine, *others))
 
-    def _review(self, obj: Obj, user: UserInfo) -> Obj:
+    def _review(self, obj: Object, user: UserInfo) -> Object:
         match obj["kind"]:
             case "SelfSubjectReview":
                 return {"userInfo": user_object(user)}
@@ -155,7 +155,7 @@ class Gate:
 def _own_only(strategy: Strategy, node: str, plural: str) -> Strategy:
     """The strategy of Nodes or pods, for the kubelet of a node."""
 
-    def admit(obj: Obj, peek: Lister, rng: random.Random) -> None:
+    def admit(obj: Object, peek: Lister, rng: random.Random) -> None:
         if why := foreign_creation(node, obj):
             raise forbidden(plural, "", name_of(obj), why)
         strategy.admit(obj, peek, rng)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
 
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
@@ -41,7 +41,7 @@ class _Wanted(NamedTuple):
 
     resource: ResourceType
     namespace: str
-    obj: Obj
+    obj: Object
     own: tuple[str, ...] = ()
 
 
@@ -52,7 +52,7 @@ async def run(
     advertise_ip: str,
     advertise_port: int,
     definitions: Iterable[Mapping[str, Any]] = (),
-    trust: Obj | None = None,
+    trust: Object | None = None,
     others: Iterable[tuple[ResourceType, Mapping[str, Any]]] = (),
 ) -> None:
     """Create missing objects, correct the endpoints and finish deletions; may be repeated.
@@ -157,7 +157,7 @@ async def _write(objects: Objects, wanted: _Wanted) -> None:
                 raise
         return
 
-    def correct(old: Obj) -> Obj:
+    def correct(old: Object) -> Object:
         return {**old, **{key: obj[key] for key in own}}
 
     await objects.modify(resource, namespace, name, correct)

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
     from podwire.agents.apiserver.admission.calls import WebhookCalls
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
-    Hooks = tuple[Callable[[Iterable[Obj]], Awaitable[None]], Callable[[Obj], Obj]]
+    Hooks = tuple[Callable[[Iterable[Object]], Awaitable[None]], Callable[[Object], Object]]
 
 GROUP: Final = "apiextensions.k8s.io"
 # The versions of ConversionReview, which have the same fields.
@@ -36,7 +36,7 @@ MAX_OBJECTS: Final = 500
 MAX_KEPT: Final = 20_000
 
 
-async def seen(resource: ResourceType, obj: Obj) -> Obj:
+async def seen(resource: ResourceType, obj: Object) -> Object:
     """An object as clients of a resource see it."""
     if resource.prepare is not None:
         await resource.prepare((obj,))
@@ -49,9 +49,9 @@ class Converter:
     def __init__(self, calls: WebhookCalls, rng: random.Random) -> None:
         self._calls = calls
         self._rng = rng
-        self._kept: dict[tuple[Any, ...], Obj] = {}
+        self._kept: dict[tuple[Any, ...], Object] = {}
 
-    def hooks(self, definition: Obj, version: str) -> Hooks | None:
+    def hooks(self, definition: Object, version: str) -> Hooks | None:
         """``prepare`` and ``from_storage`` of a resource; None if it needs no webhook."""
         if dig(definition, "spec", "conversion", "strategy") != "Webhook":
             return None
@@ -64,10 +64,10 @@ class Converter:
         # A changed webhook is asked anew.
         place = (meta.get("uid"), meta.get("generation"), wanted)
 
-        def key(obj: Obj) -> tuple[Any, ...]:
+        def key(obj: Object) -> tuple[Any, ...]:
             return (*place, obj["metadata"]["uid"], obj["metadata"]["resourceVersion"])
 
-        async def prepare(objects: Iterable[Obj]) -> None:
+        async def prepare(objects: Iterable[Object]) -> None:
             foreign = [obj for obj in objects if obj["apiVersion"] != wanted]
             missing = [obj for obj in foreign if key(obj) not in self._kept]
             for at in range(0, len(missing), MAX_OBJECTS):
@@ -79,7 +79,7 @@ class Converter:
             while len(self._kept) > max(MAX_KEPT, len(foreign)):
                 del self._kept[next(iter(self._kept))]
 
-        def read(obj: Obj) -> Obj:
+        def read(obj: Object) -> Object:
             if obj["apiVersion"] == wanted:
                 return obj
             if (made := self._kept.get(key(obj))) is None:
@@ -89,8 +89,8 @@ class Converter:
         return prepare, read
 
     async def _call_webhook(
-        self, config: Obj, version: str, objects: list[Obj], wanted: str
-    ) -> list[Obj]:
+        self, config: Object, version: str, objects: list[Object], wanted: str
+    ) -> list[Object]:
         uid = new_uid(self._rng)
         request = {"uid": uid, "desiredAPIVersion": wanted, "objects": objects}
         review = {
@@ -117,7 +117,7 @@ class Converter:
         return [_checked(old, new, wanted) for old, new in zip(objects, converted, strict=True)]
 
 
-def _checked(old: Obj, new: Any, wanted: str) -> Obj:
+def _checked(old: Object, new: Any, wanted: str) -> Object:
     """The converted object; of its metadata, a webhook changes labels and annotations only."""
     if not isinstance(new, dict) or new.get("apiVersion") != wanted:
         raise _failed(old, f"returned invalid object: apiVersion is not {wanted}")
@@ -127,6 +127,6 @@ def _checked(old: Obj, new: Any, wanted: str) -> Obj:
     return {**new, "kind": old["kind"], "metadata": {**kept, **changed}}
 
 
-def _failed(obj: Obj, why: str) -> StatusError:
+def _failed(obj: Object, why: str) -> StatusError:
     text = f"conversion webhook for {obj['apiVersion']}, Kind={obj['kind']} failed: {why}"
     return StatusError(500, "", text)

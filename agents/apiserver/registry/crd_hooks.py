@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import StorageRoot
     from podwire.agents.apiserver.registry.objects import Objects
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -29,7 +29,7 @@ class DefinitionHooks(Hooks):
         self._objects = objects
         self._roots = roots
 
-    async def before_remove(self, old: Obj) -> Obj | None:
+    async def before_remove(self, old: Object) -> Object | None:
         """Delete the objects; the definition stays terminating while finalizers keep some."""
         for resource, key in self._instances(old):
             namespace, _, name = key.rpartition("/")
@@ -56,7 +56,7 @@ class DefinitionHooks(Hooks):
                     if error.code != 404:  # another request has just finished it
                         raise
 
-    def _instances(self, definition: Obj) -> list[tuple[ResourceType, str]]:
+    def _instances(self, definition: Object) -> list[tuple[ResourceType, str]]:
         """Return every object of a custom resource, as (resource, key)."""
         # All versions share one directory.
         return [
@@ -80,6 +80,6 @@ class CustomResourceHooks(Hooks):
             text = "create not allowed while custom resource definition is terminating"
             raise StatusError(405, "MethodNotAllowed", text)
 
-    async def after_remove(self, old: Obj) -> None:
+    async def after_remove(self, old: Object) -> None:
         """Finish deleting the definition if this was its last object."""
         await self._definitions.finalize()

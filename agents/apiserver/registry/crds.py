@@ -45,10 +45,10 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import StorageRoot
     from podwire.agents.apiserver.registry.conversion import Converter
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _advise(obj: Obj) -> list[str]:
+def _advise(obj: Object) -> list[str]:
     """Finalizers without a domain can be those of two programs."""
     text = (
         "prefer a domain-qualified finalizer name including a path (/) to avoid accidental "
@@ -71,7 +71,7 @@ _STRATEGY: Final = Strategy(
 CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
 
 
-def _column_value(obj: Obj, path: str) -> Any:
+def _column_value(obj: Object, path: str) -> Any:
     """Return the first value that a column's JSONPath selects, or None."""
     try:
         return next(iter(jsonpath.values(path, obj)), None)
@@ -79,7 +79,7 @@ def _column_value(obj: Obj, path: str) -> Any:
         return None
 
 
-def _printer(columns: list[Obj]) -> Printer:
+def _printer(columns: list[Object]) -> Printer:
     if not columns:
         columns = [{"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"}]
     shown = [NAME]
@@ -97,7 +97,7 @@ def _printer(columns: list[Obj]) -> Printer:
             )
         )
 
-    def row(obj: Obj, now: float) -> list[Any]:
+    def row(obj: Object, now: float) -> list[Any]:
         cells: list[Any] = [name_of(obj)]
         for column in columns:
             path = str(column.get("jsonPath") or "")
@@ -115,7 +115,7 @@ def _printer(columns: list[Obj]) -> Printer:
     return Printer(tuple(shown), row)
 
 
-def _strategy(schema: Obj | None) -> Strategy:
+def _strategy(schema: Object | None) -> Strategy:
     """Objects are pruned, get the schema's defaults and are validated by it."""
     if not schema:
         return _STRATEGY
@@ -134,7 +134,7 @@ def _strategy(schema: Obj | None) -> Strategy:
 
 
 def resources_of(
-    definition: Obj,
+    definition: Object,
     roots: Mapping[str, StorageRoot] | None = None,
     converter: Converter | None = None,
 ) -> list[ResourceType]:
@@ -186,12 +186,12 @@ def resources_of(
 
 
 def _with_defaults(
-    schema: Obj, group_version: str, read: Callable[[Obj], Obj] | None
-) -> Callable[[Obj], Obj]:
+    schema: Object, group_version: str, read: Callable[[Object], Object] | None
+) -> Callable[[Object], Object]:
     """What clients see of a stored object, which may be older than the schema's defaults."""
 
-    def seen(obj: Obj) -> Obj:
-        out: Obj = copy_json(obj if read is None else read(obj))
+    def seen(obj: Object) -> Object:
+        out: Object = copy_json(obj if read is None else read(obj))
         out["apiVersion"] = group_version
         # An object for which newer defaults have no room can still be read, and made smaller.
         with contextlib.suppress(StatusError):
@@ -201,9 +201,9 @@ def _with_defaults(
     return seen
 
 
-def terminating(definition: Obj, now: float) -> Obj:
+def terminating(definition: Object, now: float) -> Object:
     """The definition with a finalizer that delays its deletion until all its objects are gone."""
-    out: Obj = copy_json(definition)
+    out: Object = copy_json(definition)
     meta = out["metadata"]
     at = rfc3339(now)
     meta.setdefault("deletionTimestamp", at)
@@ -222,9 +222,9 @@ def terminating(definition: Obj, now: float) -> Obj:
     return out
 
 
-def released(definition: Obj) -> Obj:
+def released(definition: Object) -> Object:
     """The definition without that finalizer."""
-    out: Obj = copy_json(definition)
+    out: Object = copy_json(definition)
     meta = out["metadata"]
     meta["finalizers"] = [f for f in meta.get("finalizers") or () if f != CLEANUP]
     return out
@@ -234,7 +234,7 @@ class _Version(NamedTuple):
     """A served version of a definition."""
 
     resource: ResourceType
-    schema: Obj
+    schema: Object
 
 
 class _Document:
@@ -263,10 +263,10 @@ class Definitions:
         # Asks the webhooks of definitions that have one.
         self.converter: Converter | None = None
         self._served: dict[tuple[str, str, str], ResourceType] = {}
-        self._known: dict[str, tuple[Obj, list[_Version]]] = {}
+        self._known: dict[str, tuple[Object, list[_Version]]] = {}
         self._documents: dict[tuple[str, str], _Document] = {}
 
-    def _versions(self, definition: Obj) -> list[_Version]:
+    def _versions(self, definition: Object) -> list[_Version]:
         known = self._known.get(name_of(definition))
         if known is not None and known[0] is definition:
             return known[1]
@@ -276,7 +276,7 @@ class Definitions:
             for resource in resources_of(definition, self.roots, self.converter)
         ]
 
-    def sync(self, definitions: Iterable[Obj]) -> None:
+    def sync(self, definitions: Iterable[Object]) -> None:
         """Serve exactly the resources of these definitions, which nobody changes in place."""
         self._known = {name_of(each): (each, self._versions(each)) for each in definitions}
         wanted: dict[tuple[str, str, str], ResourceType] = {}
@@ -313,8 +313,8 @@ class Definitions:
 
 
 def _document(resources: list[_Version]) -> bytes:
-    paths: Obj = {}
-    schemas: Obj = dict(metadata_types())
+    paths: Object = {}
+    schemas: Object = dict(metadata_types())
     for resource, schema in resources:
         kind = {"group": resource.group, "version": resource.version, "kind": resource.kind}
         name = ".".join((*reversed(resource.group.split(".")), resource.version, resource.kind))
@@ -333,7 +333,7 @@ def _document(resources: list[_Version]) -> bytes:
             "x-kubernetes-group-version-kind": kind,
         }
         paths[base] = {"post": {**operation, "x-kubernetes-action": "post"}}
-        content: Obj = {
+        content: Object = {
             t: {} for t in ("application/json-patch+json", "application/merge-patch+json")
         }
         paths[base + "/{name}"] = {

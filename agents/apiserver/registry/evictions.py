@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.kinds.policy.poddisruptionbudget import KIND as BUDGET
-from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import Object, dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.policy import disruptions
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
@@ -54,7 +54,7 @@ async def evict(
                 raise
             raise disruptions.still_processed(name_of(budget)) from None
 
-    def take(current: Obj) -> Obj:
+    def take(current: Object) -> Object:
         return disruptions.take(current, name, objects.now())
 
     for left in reversed(range(TRIES)):
@@ -72,14 +72,14 @@ async def evict(
     return await _delete(objects, pod, options, request_info)
 
 
-def _has_ended(pod: Obj) -> bool:
+def _has_ended(pod: Object) -> bool:
     phase = dig(pod, "status", "phase")
     return phase in ("Succeeded", "Failed") or bool(pod["metadata"].get("deletionTimestamp"))
 
 
 async def _delete(
     objects: Objects,
-    pod: Obj,
+    pod: Object,
     options: DeleteOptions,
     request_info: RequestInfo | None,
     *,
@@ -90,7 +90,7 @@ async def _delete(
     version = options.resource_version or (meta["resourceVersion"] if unchanged else "")
     if not (options.dry_run or _has_ended(pod)):
 
-        def mark(current: Obj) -> Obj:
+        def mark(current: Object) -> Object:
             if version not in ("", current["metadata"]["resourceVersion"]):
                 raise errors.conflict("pods", "", name_of(pod), errors.MODIFIED)
             return _marked(current, objects.now())
@@ -103,7 +103,7 @@ async def _delete(
     await objects.delete(POD, meta["namespace"], name_of(pod), options, request_info)
 
 
-def _marked(pod: Obj, now: float) -> Obj:
+def _marked(pod: Object, now: float) -> Object:
     kept = [c for c in items(pod, "status", "conditions") if c.get("type") != "DisruptionTarget"]
     condition = {
         "type": "DisruptionTarget",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.store import Written
     from podwire.emulator.kube.apimachinery.lifecycle import InvalidObjectError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
     from podwire.emulator.kube.apimachinery.status import StatusError
 
@@ -36,25 +36,27 @@ class Hooks:
         """Return the error to report for an invalid object."""
         return error
 
-    async def before_create(self, obj: Obj, namespace: str) -> None:
+    async def before_create(self, obj: Object, namespace: str) -> None:
         """Prepare storage for an admitted object; skipped in a dry run."""
 
-    def reserve(self, new: Obj, old: Obj | None, dry_run: list[str] | None) -> Allocation | None:
+    def reserve(
+        self, new: Object, old: Object | None, dry_run: list[str] | None
+    ) -> Allocation | None:
         """Allocate values and set them in ``new``; ``dry_run`` collects a dry run's warnings."""
         return None
 
-    async def create_together(self, key: bytes, value: bytes, obj: Obj) -> Written | None:
+    async def create_together(self, key: bytes, value: bytes, obj: Object) -> Written | None:
         """Store an object in one transaction with its dependents; None leaves it to the caller."""
         return None
 
-    async def after_update(self, old: Obj, new: Obj) -> None:
+    async def after_update(self, old: Object, new: Object) -> None:
         """React to a stored update."""
 
-    async def before_remove(self, old: Obj) -> Obj | None:
+    async def before_remove(self, old: Object) -> Object | None:
         """Return the object to store instead if it cannot be removed yet."""
         return None
 
-    async def after_remove(self, old: Obj) -> None:
+    async def after_remove(self, old: Object) -> None:
         """React to a removal."""
 
 

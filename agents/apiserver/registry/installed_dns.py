@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 NAMESPACE: Final = "kube-system"
 NAME: Final = "kube-dns"
 
 
-def is_replaced_by(installed: Obj | None, new: Obj, namespace: str) -> bool:
+def is_replaced_by(installed: Object | None, new: Object, namespace: str) -> bool:
     """Whether a new Service takes the name or address of the one that came with the cluster.
 
     What only agents have written has no managedFields: the user has not changed it.
@@ -26,7 +26,7 @@ def is_replaced_by(installed: Obj | None, new: Obj, namespace: str) -> bool:
     return bool(wanted) and wanted == dig(installed, "spec", "clusterIP")
 
 
-def inherit_address(installed: Obj, new: Obj) -> None:
+def inherit_address(installed: Object, new: Object) -> None:
     """Give a Service that takes the name the address, too, unless it wants another."""
     if name_of(new) == NAME and not dig(new, "spec", "clusterIP"):
         new["spec"]["clusterIP"] = dig(installed, "spec", "clusterIP")

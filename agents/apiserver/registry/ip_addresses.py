@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.cache import Cache
     from podwire.agents.apiserver.storage.entries import Entry
     from podwire.agents.apiserver.storage.store import Store, Written
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Keys of one transaction; etcd's --max-txn-ops is 128.
 MAX_BATCH: Final = 100
@@ -49,7 +49,7 @@ class IpAddresses:
         """Whether an address has an IPAddress, which users may create to reserve it."""
         return format_ip(address) in self._cache.bucket(_DIRECTORY).entries
 
-    async def create_service(self, key: bytes, value: bytes, service: Obj) -> Written | None:
+    async def create_service(self, key: bytes, value: bytes, service: Object) -> Written | None:
         """Write a new Service with its IPAddress; None if it has none, or if either exists."""
         if addresses := [self._item(address, service) for address in _addresses(service)]:
             written = await self._store.create_all([*addresses, (key, value)])
@@ -57,7 +57,7 @@ class IpAddresses:
                 return written
         return None
 
-    async def follow(self, old: Obj, new: Obj | None) -> None:
+    async def follow(self, old: Object, new: Object | None) -> None:
         """After a Service was changed or deleted; a failure is left to ``repair``."""
         had, has = _addresses(old), _addresses(new or {})
         if had == has:
@@ -93,7 +93,7 @@ class IpAddresses:
         found = self._cache.bucket(kind.directory).entries.get(servicecidr.DEFAULT)
         if found is not None and found.obj.get("spec") == spec:
             return
-        obj: Obj = {"metadata": {"name": servicecidr.DEFAULT}, "spec": spec}
+        obj: Object = {"metadata": {"name": servicecidr.DEFAULT}, "spec": spec}
         prepare_create(kind, obj, namespace="", now=self._now(), rng=self._rng)
         obj["status"] = servicecidr.ready_status(obj["metadata"]["creationTimestamp"])
         key, value = object_key(kind.directory, "", servicecidr.DEFAULT), dump_json(obj)
@@ -102,7 +102,7 @@ class IpAddresses:
         else:
             self._note(await self._store.replace(key, value, found.revision))
 
-    def _item(self, address: str, service: Obj) -> tuple[bytes, bytes]:
+    def _item(self, address: str, service: Object) -> tuple[bytes, bytes]:
         obj = ipaddress.of_service(address, service, new_uid(self._rng), rfc3339(self._now()))
         return object_key(_DIRECTORY, "", address), dump_json(obj)
 
@@ -121,5 +121,5 @@ class IpAddresses:
             self._cache.wrote(written.revision)
 
 
-def _addresses(service: Obj) -> set[str]:
+def _addresses(service: Object) -> set[str]:
     return {format_ip(address) for address in cluster_ips(service)}

@@ -32,7 +32,7 @@ from podwire.emulator.kube.apimachinery.lifecycle import (
     prepare_update,
 )
 from podwire.emulator.kube.apimachinery.objects import (
-    Obj,
+    Object,
     copy_json,
     dig,
     name_of,
@@ -88,14 +88,14 @@ class Objects(Lister):
     async def create(
         self,
         resource: ResourceType,
-        obj: Obj,
+        obj: Object,
         namespace: str,
         *,
         dry_run: bool = False,
         manager: str = "",
         size: int = 0,
         request_info: RequestInfo | None = None,
-    ) -> Obj:
+    ) -> Object:
         """Store a new object; return it as its client sees it.
 
         ``manager`` becomes the field manager in managedFields; "" leaves them out.  ``size`` is
@@ -174,7 +174,7 @@ class Objects(Lister):
         resource: ResourceType,
         namespace: str,
         name: str,
-        change: Callable[[Obj], Obj],
+        change: Callable[[Object], Object],
         *,
         subresource: str = "",
         dry_run: bool = False,
@@ -183,7 +183,7 @@ class Objects(Lister):
         size: int = 0,
         pure: bool = False,
         request_info: RequestInfo | None = None,
-    ) -> Obj:
+    ) -> Object:
         """Read, change, prepare and write an object; retry after a concurrent write.
 
         ``change`` gets the object as its client sees it and returns the wanted one.  If it is
@@ -192,7 +192,7 @@ class Objects(Lister):
         of the request's body.
         """
 
-        def prepare(old: Obj, patched: Obj | None = None) -> Obj | None:
+        def prepare(old: Object, patched: Object | None = None) -> Object | None:
             wanted = patched or change(old if pure else copy_json(old))
             is_given = pure and patched is None
             new = prepare_update(resource, wanted, old, subresource=subresource, is_given=is_given)
@@ -238,7 +238,7 @@ class Objects(Lister):
                 return out
         raise errors.conflict(resource.plural, resource.group, name, errors.MODIFIED)
 
-    def _note_manager(self, call: Call, old: Obj, new: Obj) -> None:
+    def _note_manager(self, call: Call, old: Object, new: Object) -> None:
         """Record the field manager.
 
         Objects that only agents write have no managedFields, which saves time and memory.
@@ -258,7 +258,7 @@ class Objects(Lister):
         name: str,
         options: DeleteOptions,
         request_info: RequestInfo | None = None,
-    ) -> tuple[Obj, bool]:
+    ) -> tuple[Object, bool]:
         """Delete an object, or begin its deletion; return it and whether it is deleted."""
         if name in resource.strategy.immortal:
             why = f"this {resource.singular} may not be deleted"

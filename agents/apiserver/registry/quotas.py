@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from podwire.agents.apiserver.storage.cache import Cache
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 # Kinds whose objects may come to use more by a change; of the others only new ones are judged.
 _CHANGING = ("persistentvolumeclaims", "services")
 
 
-def _requested_name(obj: Obj) -> str:
+def _requested_name(obj: Object) -> str:
     """Upstream's admission comes before names are generated."""
     name, base = name_of(obj), str(obj["metadata"].get("generateName") or "")
     return base if base and name.startswith(base) else name
@@ -41,12 +41,12 @@ class NamespaceLimits:
         # One write at a time in a namespace with a quota: each must see what the last one used.
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
-    def _stored(self, resource: ResourceType, namespace: str) -> list[Obj]:
+    def _stored(self, resource: ResourceType, namespace: str) -> list[Object]:
         entries = tuple(self._cache.bucket(resource.directory).entries.items())
         start = f"{namespace}/"
         return [entry.obj for key, entry in entries if key.startswith(start)]
 
-    def _rules(self, resource: ResourceType, namespace: str) -> list[Obj]:
+    def _rules(self, resource: ResourceType, namespace: str) -> list[Object]:
         """Without those of an earlier release that would be refused today."""
         found = self._stored(resource, namespace)
         return [obj for obj in found if not resource.strategy.validate(obj)]
@@ -55,7 +55,7 @@ class NamespaceLimits:
         """Whether new objects of the namespace are counted."""
         return bool(self._rules(RESOURCE_QUOTA, namespace))
 
-    def bound(self, resource: ResourceType, obj: Obj, namespace: str) -> None:
+    def bound(self, resource: ResourceType, obj: Object, namespace: str) -> None:
         """Complete a new object in place by the namespace's LimitRanges; StatusError 403 or 422."""
         if resource.group_resource not in ("pods", "persistentvolumeclaims"):
             return
@@ -77,7 +77,7 @@ class NamespaceLimits:
             raise errors.forbidden(resource.plural, resource.group, _requested_name(obj), why)
 
     def within_quota(
-        self, resource: ResourceType, namespace: str, new: Obj, old: Obj | None = None
+        self, resource: ResourceType, namespace: str, new: Object, old: Object | None = None
     ) -> AbstractAsyncContextManager[None]:
         """Write the object within this context; StatusError 403 if a quota has no room for it."""
         changes = old is None or resource.group_resource in _CHANGING
@@ -87,7 +87,7 @@ class NamespaceLimits:
 
     @contextlib.asynccontextmanager
     async def _within_quotas(
-        self, resource: ResourceType, namespace: str, new: Obj, old: Obj | None
+        self, resource: ResourceType, namespace: str, new: Object, old: Object | None
     ) -> AsyncIterator[None]:
         gate = self._locks.setdefault(namespace, asyncio.Lock())
         async with gate:
@@ -95,7 +95,9 @@ class NamespaceLimits:
             self._check(resource, namespace, new, old)
             yield
 
-    def _check(self, resource: ResourceType, namespace: str, new: Obj, old: Obj | None) -> None:
+    def _check(
+        self, resource: ResourceType, namespace: str, new: Object, old: Object | None
+    ) -> None:
         kind, now = resource.group_resource, self._now()
         quotas = self._rules(RESOURCE_QUOTA, namespace)
         objects = [(kind, obj) for obj in self._stored(resource, namespace)]

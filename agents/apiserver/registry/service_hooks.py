@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.services import Reservation, ServiceAddresses
     from podwire.agents.apiserver.storage.store import Written
     from podwire.emulator.kube.apimachinery.lifecycle import InvalidObjectError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.status import StatusError
 
 
@@ -31,7 +31,7 @@ class ServiceHooks(Hooks):
         """Report allocation errors first, as upstream does."""
         return self._addresses.first_error(error, self.ip_addresses.is_taken, dry_run=dry_run)
 
-    async def before_create(self, obj: Obj, namespace: str) -> None:
+    async def before_create(self, obj: Object, namespace: str) -> None:
         """Delete the cluster's DNS Service if the new Service replaces it."""
         place = (SERVICE, installed_dns.NAMESPACE, installed_dns.NAME)
         installed = self._objects.peek(*place)
@@ -41,19 +41,19 @@ class ServiceHooks(Hooks):
             # The new Service would be rejected until the watch has reported the deletion.
             await self._objects.cache.fresh()
 
-    def reserve(self, new: Obj, old: Obj | None, dry_run: list[str] | None) -> Reservation:
+    def reserve(self, new: Object, old: Object | None, dry_run: list[str] | None) -> Reservation:
         """Allocate the cluster IP and the node ports."""
         return self._addresses.reserve(new, old, self.ip_addresses.is_taken, dry_run)
 
-    async def create_together(self, key: bytes, value: bytes, obj: Obj) -> Written | None:
+    async def create_together(self, key: bytes, value: bytes, obj: Object) -> Written | None:
         """Store the Service together with its IPAddress."""
         return await self.ip_addresses.create_service(key, value, obj)
 
-    async def after_update(self, old: Obj, new: Obj) -> None:
+    async def after_update(self, old: Object, new: Object) -> None:
         """Update the IPAddress."""
         await self.ip_addresses.follow(old, new)
 
-    async def after_remove(self, old: Obj) -> None:
+    async def after_remove(self, old: Object) -> None:
         """Release the cluster IP and the node ports."""
         self._addresses.release(old)
         await self.ip_addresses.follow(old, None)

@@ -29,12 +29,12 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.registry.allocators import Pool
     from podwire.emulator.kube.apimachinery.lifecycle import InvalidObjectError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _WITH_PORTS = ("NodePort", "LoadBalancer")
 
 
-def cluster_ips(obj: Obj) -> list[int]:
+def cluster_ips(obj: Object) -> list[int]:
     """The addresses of a Service; a headless one has none."""
     out: list[int] = []
     for text in items(obj, "spec", "clusterIPs") or [dig(obj, "spec", "clusterIP")]:
@@ -46,7 +46,7 @@ def cluster_ips(obj: Obj) -> list[int]:
     return out
 
 
-def _ports(obj: Obj) -> list[int]:
+def _ports(obj: Object) -> list[int]:
     if dig(obj, "spec", "type") == "ExternalName":
         return []
     found = [p["nodePort"] for p in items(obj, "spec", "ports") if p.get("nodePort")]
@@ -114,7 +114,7 @@ class ServiceAddresses:
         """The address of the ``kubernetes`` Service: the first of the range."""
         return format_ip(self._ips.first)
 
-    def adopt(self, services: Iterable[Obj]) -> list[str]:
+    def adopt(self, services: Iterable[Object]) -> list[str]:
         """Allocate the values of stored Services; returns messages about conflicts, for the log.
 
         This is repeated regularly: a write whose response was lost may have been applied after its
@@ -142,7 +142,7 @@ class ServiceAddresses:
         for port in ports:
             self._ports.free(port)
 
-    def release(self, obj: Obj) -> None:
+    def release(self, obj: Object) -> None:
         """Release the values of a deleted Service."""
         owner = f"{namespace_of(obj)}/{name_of(obj)}"
         self.free(
@@ -152,8 +152,8 @@ class ServiceAddresses:
 
     def reserve(
         self,
-        new: Obj,
-        old: Obj | None,
+        new: Object,
+        old: Object | None,
         is_taken: Callable[[int], bool] = lambda _: False,
         dry_run: list[str] | None = None,
     ) -> Reservation:
@@ -199,11 +199,11 @@ class ServiceAddresses:
         found = [*error.found, *(each for each in more if each not in error.found)]
         return invalid("Service", "", name_of(trial), found)
 
-    def _invalid(self, obj: Obj, field: str, value: Any, why: str) -> StatusError:
+    def _invalid(self, obj: Object, field: str, value: Any, why: str) -> StatusError:
         return invalid("Service", "", name_of(obj), [fe.invalid(field, value, why)])
 
     def _reserve_ip(
-        self, new: Obj, old: Obj | None, taken: Reservation, is_taken: Callable[[int], bool]
+        self, new: Object, old: Object | None, taken: Reservation, is_taken: Callable[[int], bool]
     ) -> None:
         spec = sub(new, "spec")
         if spec.get("type") == "ExternalName":
@@ -240,7 +240,7 @@ class ServiceAddresses:
                 taken.took_ip(value)
         spec["clusterIP"], spec["clusterIPs"] = wanted, [wanted]
 
-    def _reserve_ports(self, new: Obj, old: Obj | None, taken: Reservation) -> None:
+    def _reserve_ports(self, new: Object, old: Object | None, taken: Reservation) -> None:
         spec = new["spec"]
         if spec.get("type") not in _WITH_PORTS:
             return
@@ -263,7 +263,7 @@ class ServiceAddresses:
             port["nodePort"] = port.get("nodePort") or self._take_port(new, where, 0, taken)
 
     def _reserve_first_ports(
-        self, new: Obj, ports: list[tuple[str, Obj]], taken: Reservation
+        self, new: Object, ports: list[tuple[str, Object]], taken: Reservation
     ) -> None:
         """In a new Service, ports with the same number share a node port unless they name two."""
         requested = {p.get("port"): p["nodePort"] for _, p in reversed(ports) if p.get("nodePort")}
@@ -276,7 +276,7 @@ class ServiceAddresses:
             if port.setdefault("nodePort", shared[number]) != shared[number]:
                 self._take_port(new, where, port["nodePort"], taken)
 
-    def _take_port(self, new: Obj, where: str, wanted: int, taken: Reservation) -> int:
+    def _take_port(self, new: Object, where: str, wanted: int, taken: Reservation) -> int:
         """Allocate the node port of a port; 0 asks for any."""
         return self._take(
             new, wanted, taken, "nodePort", lambda why: self._invalid(new, where, wanted, why)
@@ -284,7 +284,7 @@ class ServiceAddresses:
 
     def _take(
         self,
-        new: Obj,
+        new: Object,
         wanted: int,
         taken: Reservation,
         what: str,
@@ -304,7 +304,7 @@ class ServiceAddresses:
             taken.reject(error(f"provided port is not in the valid range. {valid}"))
         return wanted
 
-    def _reserve_health_port(self, new: Obj, old: Obj | None, taken: Reservation) -> None:
+    def _reserve_health_port(self, new: Object, old: Object | None, taken: Reservation) -> None:
         """The port at which load balancers ask nodes for endpoints of a policy Local."""
         spec, field, what = new["spec"], "healthCheckNodePort", "HealthCheck NodePort"
         wanted = spec.get(field) or 0

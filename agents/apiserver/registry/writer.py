@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.lister import Lister
     from podwire.agents.apiserver.storage.store import Store, Stored, Written
     from podwire.agents.apiserver.storage.worker_pool import WorkerPool
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -36,12 +36,12 @@ class Writer:
         self,
         resource: ResourceType,
         namespace: str,
-        obj: Obj,
+        obj: Object,
         *,
         dry_run: bool,
         size: int,
         request_info: RequestInfo | None,
-    ) -> Obj:
+    ) -> Object:
         """Store a new object and return it in the client's version; raises StatusError 409."""
         name, hooks = name_of(obj), self._hooks.of(resource)
         stored = to_storage(resource, obj)
@@ -73,13 +73,13 @@ class Writer:
         self,
         resource: ResourceType,
         namespace: str,
-        new: Obj,
-        old: Obj,
+        new: Object,
+        old: Object,
         *,
         dry_run: bool = False,
         size: int = 0,
         request_info: RequestInfo | None = None,
-    ) -> Obj | None:
+    ) -> Object | None:
         """Replace ``old`` and return the result, or None if ``old`` is out of date."""
         name, hooks = name_of(old), self._hooks.of(resource)
         revision = int(old["metadata"]["resourceVersion"])
@@ -108,7 +108,7 @@ class Writer:
         stored["metadata"]["resourceVersion"] = str(written.revision)
         return from_storage(resource, stored)
 
-    async def remove(self, resource: ResourceType, namespace: str, old: Obj) -> bool:
+    async def remove(self, resource: ResourceType, namespace: str, old: Object) -> bool:
         """Remove ``old``; return False if it is out of date."""
         name, revision = name_of(old), int(old["metadata"]["resourceVersion"])
         written = await self._store.remove(_key(resource, namespace, name), revision)
@@ -119,7 +119,7 @@ class Writer:
         await self._hooks.of(resource).after_remove(old)
         return True
 
-    def written(self, resource: ResourceType, obj: Obj) -> Entry | None:
+    def written(self, resource: ResourceType, obj: Object) -> Entry | None:
         """Return the cache entry of an object that was just written, if the cache kept it."""
         metadata = obj["metadata"]
         revision = int(metadata.get("resourceVersion") or 0)
@@ -131,7 +131,7 @@ class Writer:
         return entry if entry is not None and entry.is_known_as(obj) else None
 
     async def _insert(
-        self, hooks: Hooks, key: bytes, value: bytes, obj: Obj, ttl_s: int
+        self, hooks: Hooks, key: bytes, value: bytes, obj: Object, ttl_s: int
     ) -> Written:
         written = await hooks.create_together(key, value, obj)
         return written or await self._store.create(key, value, ttl_s)
@@ -141,7 +141,7 @@ class Writer:
         resource: ResourceType,
         key: bytes,
         value: bytes,
-        document: Obj,
+        document: Object,
         writing: Awaitable[Written],
     ) -> Written:
         """Wait for the write of a document, which has no resourceVersion yet."""

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.selection import Selection
     from podwire.agents.apiserver.storage.store import Change, Store, Stored, Written
     from podwire.agents.apiserver.storage.watchers import Deliver
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 PREFIX: Final = b"/registry/"
@@ -157,7 +157,7 @@ class Cache:
         self._waiting = Revisions(FRESH_TIMEOUT_S)
         self._written = 0
         # What this server is writing, by key: the watch may bring it before etcd's answer comes.
-        self._begun: dict[bytes, tuple[bytes, Obj]] = {}
+        self._begun: dict[bytes, tuple[bytes, Object]] = {}
         # What it wrote and the watch has not brought yet, by key and revision.
         self._expected: dict[tuple[bytes, int], Entry] = {}
         # Every change after this revision has been seen.
@@ -251,7 +251,7 @@ class Cache:
             return expected
         return self._decoded(change.key, *begun, change.revision) if begun[0] == value else None
 
-    def _decoded(self, key: bytes, value: bytes, obj: Obj, revision: int) -> Entry:
+    def _decoded(self, key: bytes, value: bytes, obj: Object, revision: int) -> Entry:
         metadata = {**obj["metadata"], "resourceVersion": str(revision)}
         return Entry(self._split(key)[1], value, revision, {**obj, "metadata": metadata})
 
@@ -290,7 +290,7 @@ class Cache:
         self._written = max(self._written, revision)
 
     async def write(
-        self, key: bytes, value: bytes, obj: Obj, writing: Awaitable[Written]
+        self, key: bytes, value: bytes, obj: Object, writing: Awaitable[Written]
     ) -> Written:
         """Wait for a write of this server, whose object then need not be decoded.
 

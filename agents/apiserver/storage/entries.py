@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.status import internal
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 # The prefix of nearly all stored objects.
@@ -24,7 +24,7 @@ class Entry:
 
     __slots__ = ("_bodies", "_fields", "_obj", "key", "revision", "value")
 
-    def __init__(self, key: str, value: bytes, revision: int, obj: Obj | None = None) -> None:
+    def __init__(self, key: str, value: bytes, revision: int, obj: Object | None = None) -> None:
         """``obj`` is what decoding the value would give, with the resourceVersion."""
         self.key = key
         self.value = value
@@ -34,7 +34,7 @@ class Entry:
         self._fields: dict[str, str] | None = None
 
     @property
-    def obj(self) -> Obj:
+    def obj(self) -> Object:
         """The object with its resourceVersion; not to be changed by the caller."""
         if self._obj is None:
             obj = decode(self.value)
@@ -47,7 +47,7 @@ class Entry:
             self._obj = obj
         return self._obj
 
-    def is_known_as(self, obj: Obj) -> bool:
+    def is_known_as(self, obj: Object) -> bool:
         """Whether it is decoded and equal; objects that share their parts are compared quickly."""
         return self._obj is not None and self._obj == obj
 
@@ -57,7 +57,7 @@ class Entry:
             self._fields = selectable_fields(resource, self.obj)
         return self._fields
 
-    def body(self, form: str, convert: Callable[[Obj], Obj] | None) -> bytes:
+    def body(self, form: str, convert: Callable[[Object], Object] | None) -> bytes:
         """JSON of the members after kind and apiVersion, without braces.
 
         Without ``convert`` it is as stored, and mostly need not be decoded for that.
@@ -91,7 +91,7 @@ class Entry:
         return Entry(self.key, self.value, revision)
 
 
-def decode(value: bytes) -> Obj | None:
+def decode(value: bytes) -> Object | None:
     """The object in a stored value, None if it is not a JSON object."""
     try:
         obj = parse_json(value)
@@ -133,7 +133,7 @@ class Event:
         return self.last
 
     def line(
-        self, kind: str, form: str, head: bytes, convert: Callable[[Obj], Obj] | None
+        self, kind: str, form: str, head: bytes, convert: Callable[[Object], Object] | None
     ) -> bytes:
         """The watch line, made once per event type and API version."""
         if self._lines is None:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.storage.cache import Bucket, Cache
     from podwire.agents.apiserver.storage.entries import Entry
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -25,11 +25,11 @@ class Lister:
         """Return the cache bucket of a resource."""
         return self.cache.bucket(resource.directory)
 
-    def all(self, resource: ResourceType) -> Iterator[Obj]:
+    def all(self, resource: ResourceType) -> Iterator[Object]:
         """Iterate over the objects of a resource in all namespaces."""
         return (entry.obj for entry in self.bucket(resource).entries.values())
 
-    def peek(self, resource: ResourceType, namespace: str, name: str) -> Obj | None:
+    def peek(self, resource: ResourceType, namespace: str, name: str) -> Object | None:
         """Return the cached object, or None."""
         key = f"{namespace}/{name}" if resource.namespaced else name
         entry = self.bucket(resource).entries.get(key)
@@ -47,6 +47,6 @@ class Lister:
             raise not_found(resource.plural, resource.group, name)
         return entry
 
-    async def current(self, resource: ResourceType, namespace: str, name: str) -> Obj:
+    async def current(self, resource: ResourceType, namespace: str, name: str) -> Object:
         """Return the object of ``entry``."""
         return (await self.entry(resource, namespace, name)).obj

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.storage.cache import Bucket
     from podwire.agents.apiserver.storage.entries import Entry
     from podwire.agents.apiserver.storage.selection import Selection
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _BAD_TOKEN = "invalid continue token: continue key is not valid"
 _TOO_OLD = (
@@ -37,7 +37,7 @@ class ListPages:
 
     async def page(
         self, query: Any, bucket: Bucket, revision: int, selection: Selection
-    ) -> tuple[list[Entry], Obj]:
+    ) -> tuple[list[Entry], Object]:
         """The entries of one page and the list's metadata.  StatusError 400 or 410."""
         try:
             limit = int(query.get("limit") or 0)
@@ -50,7 +50,7 @@ class ListPages:
             revision, entries = self._resume(token, selection.place)
         else:
             entries = await select(bucket.snapshot(), selection.matches)
-        metadata: Obj = {"resourceVersion": str(revision)}
+        metadata: Object = {"resourceVersion": str(revision)}
         if 0 < limit < len(entries):
             metadata["continue"] = self._keep(revision, selection.place, entries[limit:])
             if not selection.selects:

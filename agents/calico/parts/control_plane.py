@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.pod_network import ControlPlane, DaemonEnv
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 CONTROLLERS: Final = "calico-kube-controllers"
 
@@ -53,7 +53,7 @@ class CalicoControlPlane(ControlPlaneNetwork):
         await run_kubecontrollers(config, daemon_env(CONTROLLERS))
 
 
-def calico_admission(new: Obj, old: Obj | None, others: Iterable[Obj]) -> Verdict:
+def calico_admission(new: Object, old: Object | None, others: Iterable[Object]) -> Verdict:
     """Validate one of Calico's resources for the API server."""
     found = admit(new, old, others)
     broken = tuple((each.name, each.value, each.reason) for each in found.broken)

@@ -3,27 +3,21 @@
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.agents.controllers.shared.core.pods import condition_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import ANNOUNCED, addresses_of, announcement
-from podwire.emulator.kube.client.meta import (
-    format_time,
-    labels_of,
-    name_of,
-    namespace_of,
-    object_reference,
-)
+from podwire.emulator.kube.client.meta import format_time, labels_of, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Set
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.addr import Prefix
-
-    Object = dict[str, Any]
 
 ASSIGNED: Final = "nodeAssigned"
 EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.announcer.core import ASSIGNED, can_announce, plan_announcement
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import join_key, key_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, SERVICES
 from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Unlike the index of the EndpointSlice controller, this one includes slices that users wrote.
 SLICES_OF_SERVICE: Final = "all-by-service"

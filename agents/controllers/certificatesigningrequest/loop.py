@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.certificatesigningrequest import core
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Delete, Patch, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.kube.client.meta import name_of, resource_version, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import resource_version, uid_of
 from podwire.emulator.kube.client.resource import (
     CERTIFICATESIGNINGREQUESTS,
     SUBJECTACCESSREVIEWS,
@@ -19,8 +20,7 @@ from podwire.emulator.kube.client.resource import (
 if TYPE_CHECKING:
     from podwire.agents.controllers.certificatesigningrequest.signing import SigningRequest
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class CertificateLoop:

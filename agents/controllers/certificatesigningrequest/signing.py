@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import base64
 import datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -25,7 +25,7 @@ from podwire.emulator.base.tls.certificates import BACKDATE, read_certificate, r
 if TYPE_CHECKING:
     from pathlib import Path
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class SigningRequest:

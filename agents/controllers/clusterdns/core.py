@@ -6,7 +6,7 @@ user's: nothing is corrected, and what was deleted stays deleted.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan
 from podwire.emulator.kube.client.resource import (
@@ -21,7 +21,7 @@ from podwire.emulator.kube.client.resource import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 NAMESPACE: Final = "kube-system"
 ACCOUNT: Final = "coredns"

@@ -5,18 +5,18 @@ Source: k8s.io/kubernetes pkg/controller/clusterroleaggregation.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan
 from podwire.emulator.kube.apimachinery.labels import from_label_selector
-from podwire.emulator.kube.apimachinery.objects import items
-from podwire.emulator.kube.client.meta import labels_of, name_of
+from podwire.emulator.kube.apimachinery.objects import items, name_of
+from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.resource import CLUSTERROLES
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def plan_rules(role: Object | None, roles: Iterable[Object]) -> Plan:

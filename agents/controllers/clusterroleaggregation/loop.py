@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.clusterroleaggregation.core import plan_rules
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.resource import CLUSTERROLES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class ClusterRoleAggregationLoop:

@@ -14,11 +14,10 @@ from podwire.agents.controllers.shared.core.actions import Action, Delete, Emit
 from podwire.agents.controllers.shared.core.pods import condition_of
 from podwire.emulator.kube.apimachinery.cron import ScheduleError, parse_schedule, time_zone
 from podwire.emulator.kube.apimachinery.gotext import quote
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     format_time,
     is_deleting,
-    name_of,
-    namespace_of,
     object_reference,
     owner_reference,
     parse_time,
@@ -30,8 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.kube.apimachinery.cron import Schedule
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 SCHEDULED_AT: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 # More missed times than this point to a wrong clock, and are reported.

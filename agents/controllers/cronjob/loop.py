@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.cronjob.core import (
     CronPlan,
@@ -19,21 +19,14 @@ from podwire.agents.controllers.shared.core.claims import (
 )
 from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import (
-    controller_of,
-    key_of,
-    name_of,
-    namespace_of,
-    object_reference,
-    uid_of,
-)
+from podwire.emulator.kube.client.meta import controller_of, key_of, object_reference, uid_of
 from podwire.emulator.kube.client.resource import CRONJOBS, JOBS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class CronJobLoop:

@@ -17,13 +17,8 @@ from podwire.agents.controllers.shared.core.pods import (
 )
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import pod_from_template, template_hash
-from podwire.emulator.kube.client.meta import (
-    annotations_of,
-    is_deleting,
-    labels_of,
-    name_of,
-    parse_time,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, labels_of, parse_time
 from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
     MEMORY_PRESSURE,
@@ -41,7 +36,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 GENERATION = "deprecated.daemonset.template.generation"
 

@@ -22,20 +22,13 @@ from podwire.agents.controllers.shared.core.claims import (
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH, revision_actions
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    key_of,
-    labels_of,
-    name_of,
-    namespace_of,
-    object_reference,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of, object_reference
 from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS, DAEMONSETS, NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class DaemonSetLoop:

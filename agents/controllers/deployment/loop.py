@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.deployment.core.plan import plan_deployment
 from podwire.agents.controllers.shared.context import adds_to
@@ -20,14 +20,14 @@ from podwire.agents.controllers.shared.core.claims import (
 from podwire.agents.controllers.shared.core.template import normal
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import controller_of, key_of, name_of, namespace_of, uid_of
+from podwire.emulator.kube.client.meta import controller_of, key_of, uid_of
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS, REPLICASETS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class DeploymentLoop:

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.numbers import scaled_value
 from podwire.agents.controllers.shared.core.pods import is_ready
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.policy.disruptions import DELETION_TIMEOUT_S, note_allowed
-from podwire.emulator.kube.client.meta import controller_of, is_deleting, name_of, parse_time
+from podwire.emulator.kube.client.meta import controller_of, is_deleting, parse_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class BudgetPlan(NamedTuple):

@@ -17,6 +17,7 @@ from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.apimachinery.policy.disruptions import covers
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import (
@@ -24,7 +25,6 @@ from podwire.emulator.kube.client.meta import (
     is_deleting,
     key_of,
     labels_of,
-    namespace_of,
     object_reference,
 )
 from podwire.emulator.kube.client.resource import (
@@ -40,8 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _SCALED = (REPLICASETS, DEPLOYMENTS, STATEFULSETS, REPLICATIONCONTROLLERS)
 

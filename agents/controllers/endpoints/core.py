@@ -6,7 +6,7 @@ pkg/api/v1/endpoints/util.go (RepackSubsets).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan, replacing
 from podwire.agents.controllers.shared.core.backends import (
@@ -18,13 +18,14 @@ from podwire.agents.controllers.shared.core.backends import (
     is_headless,
     wants_endpoints,
 )
-from podwire.emulator.kube.client.meta import annotations_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of, labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Addresses one Endpoints object carries (maxCapacity); EndpointSlices carry them all.
 MAX_ADDRESSES = 1000

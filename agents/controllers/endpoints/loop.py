@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.endpoints.core import plan_endpoints
 from podwire.agents.controllers.shared.pace import Pace
@@ -13,8 +13,7 @@ from podwire.emulator.kube.client.resource import ENDPOINTS, PODS, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Endpoints with this annotation are locks of leader elections of old programs.
 LEADER = "control-plane.alpha.kubernetes.io/leader"

@@ -8,7 +8,7 @@ so does every change of a Service with topology-mode Auto.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.endpointslice.core.hints import (
     DISABLED,
@@ -35,15 +35,15 @@ from podwire.agents.controllers.shared.core.backends import (
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import ServicePods
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import key_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.client.meta import key_of, labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, NODES, PODS, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.agents.controllers.shared.core.actions import Plan
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 SERVICE_INDEX = "service"
 

@@ -18,12 +18,11 @@ from podwire.agents.controllers.shared.core.actions import (
 )
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
 from podwire.emulator.kube.apimachinery.names import generate_name
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     labels_of,
-    name_of,
-    namespace_of,
     owner_reference,
     uid_of,
 )
@@ -34,7 +33,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 MANAGER: Final = "endpointslicemirroring-controller.k8s.io"
 SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"

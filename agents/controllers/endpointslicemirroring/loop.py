@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.endpointslicemirroring.core import MANAGER, plan_mirror
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY, SERVICE_NAME
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import labels_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.client.meta import labels_of
 from podwire.emulator.kube.client.resource import ENDPOINTS, ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 MIRROR_INDEX = "mirror"
 

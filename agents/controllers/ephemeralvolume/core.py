@@ -5,24 +5,18 @@ Source: k8s.io/kubernetes/pkg/controller/volume/ephemeral/controller.go.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Emit, Plan
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    name_of,
-    namespace_of,
-    object_reference,
-    owner_reference,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, object_reference, owner_reference, uid_of
 from podwire.emulator.kube.client.podclaims import not_made_for, pod_claims
 from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def plan_claims(pod: Object | None, claim_of: Callable[[str], Object | None]) -> Plan:

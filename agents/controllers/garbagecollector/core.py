@@ -7,17 +7,17 @@ owner waits, with a finalizer, for the dependents that block it.  Orphan: the de
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Delete, Patch, Plan
-from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 FOREGROUND = "foregroundDeletion"
 ORPHAN = "orphan"

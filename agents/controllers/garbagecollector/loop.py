@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.garbagecollector.core import (
     Item,
@@ -21,9 +21,8 @@ from podwire.emulator.kube.client.resource import EVENTS
 if TYPE_CHECKING:
     from podwire.agents.controllers.garbagecollector.core import Owner
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 # Owners known to be gone, as many as in upstream's absentOwnerCache.
 MAX_ABSENT = 500

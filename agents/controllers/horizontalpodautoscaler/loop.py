@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.horizontalpodautoscaler.core.plan import Autoscaler, Step
 from podwire.agents.controllers.shared.core.actions import Emit
@@ -11,23 +11,17 @@ from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
 from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.answers import json_object, status_error
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    key_of,
-    labels_of,
-    namespace_of,
-    object_reference,
-)
+from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of, object_reference
 from podwire.emulator.kube.client.resource import HORIZONTALPODAUTOSCALERS, PODMETRICS, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.labels import Selector
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 
 class AutoscalerLoop:

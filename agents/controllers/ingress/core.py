@@ -22,7 +22,7 @@ from podwire.emulator.kube.client.resource import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 NAMESPACE: Final = "ingress-nginx"
 NAME: Final = "ingress-nginx"

@@ -13,7 +13,7 @@ from podwire.agents.controllers.ingress.core import (
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.resource import INGRESSCLASSES, INGRESSES, SERVICEACCOUNTS
 
 if TYPE_CHECKING:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.job.core.counting import FINALIZER, is_tracked
 from podwire.agents.controllers.job.core.plan import JobPlan, plan_job, without_new
@@ -15,23 +15,16 @@ from podwire.agents.controllers.shared.own_writes import OwnWrites
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import (
-    controller_of,
-    key_of,
-    name_of,
-    namespace_of,
-    object_reference,
-    uid_of,
-)
+from podwire.emulator.kube.client.meta import controller_of, key_of, object_reference, uid_of
 from podwire.emulator.kube.client.resource import JOBS, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class JobLoop:

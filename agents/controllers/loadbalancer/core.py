@@ -6,19 +6,20 @@ Each address belongs to one Service.  kube-proxy accepts it on every node, and t
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
-from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, object_reference
+from podwire.emulator.kube.client.meta import is_deleting, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 FAILED: Final = "SyncLoadBalancerFailed"
 # Another Service may have given its address back.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.loadbalancer.core import FAILED, plan_address
 from podwire.agents.controllers.shared.context import adds_to
@@ -15,8 +15,7 @@ from podwire.emulator.net.addr import Prefix
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 BALANCED = "balanced"
 NODE_ADDRESS = "node-address"

@@ -5,12 +5,12 @@ Source: k8s.io/kubernetes/pkg/controller/namespace/deletion/namespaced_resources
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.client.meta import is_deleting
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Delays the deletion of a namespace until its contents are deleted.
 FINALIZER = "kubernetes"

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.namespace.core import released, waits_to_be_emptied
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, uid_of
+from podwire.emulator.kube.client.meta import is_deleting, uid_of
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 # How often to check a namespace whose objects have finalizers or a grace period, unless an event
 # comes first.

@@ -9,13 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch
 from podwire.agents.controllers.shared.core.pods import condition_of, is_finished
-from podwire.emulator.kube.client.meta import (
-    format_time,
-    name_of,
-    namespace_of,
-    object_reference,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import format_time, object_reference, uid_of
 from podwire.emulator.kube.client.placement import (
     DISK_PRESSURE,
     MEMORY_PRESSURE,
@@ -31,8 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.controllers.config import NodeTimings
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Conditions that a kubelet reports; all become Unknown without its heartbeats.
 _POSTED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")

@@ -6,7 +6,7 @@ those that are not Ready are looked at again.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.nodelifecycle.core import (
     EvictionLimiter,
@@ -22,13 +22,12 @@ from podwire.agents.controllers.nodelifecycle.core import (
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, condition_of
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
-from podwire.emulator.kube.client.meta import name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.resource import LEASES, NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 LEASE_NAMESPACE = "kube-node-lease"
 

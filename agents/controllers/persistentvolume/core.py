@@ -9,12 +9,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Delete, Emit, Patch, Plan
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     labels_of,
-    name_of,
-    namespace_of,
     object_reference,
     parse_time,
     uid_of,
@@ -37,7 +36,7 @@ from podwire.emulator.kube.client.volume_matching import (
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 IS_DEFAULT: Final = "storageclass.kubernetes.io/is-default-class"
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"

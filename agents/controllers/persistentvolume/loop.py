@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.persistentvolume.core import (
     EVENTS,
@@ -20,7 +20,8 @@ from podwire.agents.controllers.persistentvolume.removed_node import (
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Plan
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.meta import join_key, key_of, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import join_key, key_of
 from podwire.emulator.kube.client.resource import (
     NODES,
     PERSISTENTVOLUMECLAIMS,
@@ -30,8 +31,7 @@ from podwire.emulator.kube.client.resource import (
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class PersistentVolumeLoop:

@@ -6,20 +6,12 @@ the Node object changes nothing, as in Kubernetes.
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from podwire.agents.controllers.shared.core.actions import Action, Emit, Patch, Plan
-from podwire.emulator.kube.client.meta import (
-    annotations_of,
-    is_deleting,
-    name_of,
-    namespace_of,
-    object_reference,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import Object, name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference, uid_of
 from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-
-Object = dict[str, Any]
 
 # An annotation of a volume: the name of the node that had its files when it was removed.
 FILES_ON_NODE: Final = "podwire.dev/files-on-node"

@@ -5,17 +5,18 @@ Source: k8s.io/kubernetes/pkg/controller/podgc/gc_controller.go.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Action, Delete, Plan
 from podwire.agents.controllers.shared.core.pods import disruption_patch, is_finished
-from podwire.emulator.kube.client.meta import name_of, namespace_of, parse_time, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import parse_time, uid_of
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # How often finished pods are counted (gcCheckPeriod).
 COUNT_PERIOD_S = 20.0

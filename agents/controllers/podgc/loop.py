@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.podgc.core import remove_orphan, remove_surplus
 from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, is_finished
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import key_of, name_of
+from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 FINISHED_INDEX = "finished"
 

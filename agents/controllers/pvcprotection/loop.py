@@ -5,20 +5,20 @@ Source: k8s.io/kubernetes/pkg/controller/volume/pvcprotection.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.protection import plan_protection
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.kinds.core.persistentvolumeclaim import PROTECTION
-from podwire.emulator.kube.client.meta import is_deleting, join_key, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, join_key
 from podwire.emulator.kube.client.podclaims import pod_claims, uses_claim
 from podwire.emulator.kube.client.resource import PERSISTENTVOLUMECLAIMS, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class ClaimProtectionLoop:

@@ -11,7 +11,7 @@ from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.protection import plan_protection
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.apimachinery.kinds.core.persistentvolume import PROTECTION
-from podwire.emulator.kube.client.meta import name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.resource import PERSISTENTVOLUMES
 
 if TYPE_CHECKING:

@@ -5,17 +5,18 @@ Source: k8s.io/kubernetes/pkg/controller/resourcequota/resource_quota_controller
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.apimachinery.policy.quota import hard_of, used_of
-from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.client.resource import RESOURCEQUOTAS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def plan_status(quota: Object, objects: Iterable[tuple[str, Object]], now: float) -> Plan:

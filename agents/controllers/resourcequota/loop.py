@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.resourcequota.core import plan_status
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.apimachinery.policy.quota import counted_kinds
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import key_of, namespace_of
+from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import (
     EVENTS,
     PERSISTENTVOLUMECLAIMS,
@@ -21,10 +22,9 @@ from podwire.emulator.kube.client.resource import (
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.informer import Informer
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 # Pods whose grace is over stop counting without an event (upstream's --resource-quota-sync-period
 # is 5 min).

@@ -5,14 +5,15 @@ Source: k8s.io/kubernetes/pkg/controller/certificates/rootcacertpublisher/publis
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Create, Patch, Plan
-from podwire.emulator.kube.client.meta import is_deleting, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.client.resource import CONFIGMAPS
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 ROOT_CA = "kube-root-ca.crt"
 ROOT_CA_DESCRIPTION = (

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.controllers.rootcacertpublisher.core import ROOT_CA, plan_root_ca
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
-from podwire.emulator.kube.client.meta import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.resource import CONFIGMAPS, NAMESPACES
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.apimachinery.hostports import host_ports
@@ -10,9 +10,8 @@ from podwire.emulator.kube.client.meta import object_reference, uid_of
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 REASON: Final = "SCTPNotEmulated"
 MESSAGE: Final = (

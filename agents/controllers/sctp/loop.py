@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.sctp.core import REASON, warning
 from podwire.agents.controllers.shared.record import ControllerRecord
@@ -11,9 +11,8 @@ from podwire.emulator.kube.client.resource import NETWORKPOLICIES, PODS, SERVICE
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 RESOURCES: Final = (SERVICES, PODS, NETWORKPOLICIES)
 

@@ -5,14 +5,15 @@ Source: k8s.io/kubernetes/pkg/controller/serviceaccount/serviceaccounts_controll
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Create, Plan
-from podwire.emulator.kube.client.meta import is_deleting, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import is_deleting
 from podwire.emulator.kube.client.resource import SERVICEACCOUNTS
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 DEFAULT_ACCOUNT = "default"
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.controllers.serviceaccount.core import DEFAULT_ACCOUNT, plan_account
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
-from podwire.emulator.kube.client.meta import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.resource import NAMESPACES, SERVICEACCOUNTS
 
 if TYPE_CHECKING:

@@ -8,24 +8,18 @@ Source: k8s.io/kubernetes/pkg/controller/serviceaccount/tokens_controller.go.
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Patch, Plan
-from podwire.emulator.kube.client.meta import (
-    annotations_of,
-    is_deleting,
-    name_of,
-    namespace_of,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, uid_of
 from podwire.emulator.kube.client.resource import SECRETS, SERVICEACCOUNTS
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.agents.controllers.shared.core.actions import Action
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 TYPE: Final = "kubernetes.io/service-account-token"
 ACCOUNT_NAME: Final = "kubernetes.io/service-account.name"

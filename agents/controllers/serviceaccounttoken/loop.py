@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.serviceaccounttoken.core import (
     ACCOUNT_NAME,
@@ -13,13 +13,13 @@ from podwire.agents.controllers.serviceaccounttoken.core import (
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
 from podwire.emulator.kube.apimachinery.names import generate_name
-from podwire.emulator.kube.client.meta import annotations_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.kube.client.resource import SECRETS, SERVICEACCOUNTS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The longest time that a token can be asked for: these end with their account.
 TOKEN_SECONDS: Final = 2**32

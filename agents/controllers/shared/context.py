@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
 from podwire.emulator.kube.client.controller import Controller
@@ -22,13 +22,12 @@ if TYPE_CHECKING:
     from podwire.agents.controllers.shared.record import ControllerRecord
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.controller import Reconcile
     from podwire.emulator.kube.client.events import EventRecorder
     from podwire.emulator.kube.client.informer import Handler, Informer, SharedInformers
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.kube.client.workqueue import WorkQueue
-
-    Object = dict[str, Any]
 
 
 class ControllerContext:

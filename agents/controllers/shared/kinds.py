@@ -5,7 +5,7 @@ They change with CustomResourceDefinitions, and with the APIServices of other se
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.emulator.kube.client.controller import Controller
@@ -16,11 +16,10 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Callable, Iterable
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.informer import Informer, SharedInformers
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 
 MANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"

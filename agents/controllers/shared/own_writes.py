@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import replacing
-from podwire.emulator.kube.client.meta import (
-    key_of,
-    name_of,
-    namespace_of,
-    resource_version,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import key_of, resource_version, uid_of
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 
 class OwnWrites:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Emit, Plan
 from podwire.agents.controllers.shared.core.claims import (
@@ -16,15 +16,9 @@ from podwire.agents.controllers.shared.core.claims import (
     owner_key,
 )
 from podwire.agents.controllers.shared.core.expectations import Expectations
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    key_of,
-    name_of,
-    namespace_of,
-    object_reference,
-    uid_of,
-)
+from podwire.emulator.kube.client.meta import is_deleting, key_of, object_reference, uid_of
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
@@ -32,10 +26,9 @@ if TYPE_CHECKING:
 
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.labels import Selector
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.workqueue import WorkQueue
-
-    Object = dict[str, Any]
 
 # What ``OwnedPods`` writes; part of ``events`` in the record of whoever uses it.
 POD_EVENTS = ("SuccessfulCreate", "FailedCreate", "SuccessfulDelete", "FailedDelete")

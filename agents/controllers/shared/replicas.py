@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Patch, replacing
@@ -13,16 +13,16 @@ from podwire.agents.controllers.shared.core.template import pod_from_template
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import controller_of, is_deleting, name_of, namespace_of
+from podwire.emulator.kube.client.meta import controller_of, is_deleting
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.labels import Selector
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 
 class ReplicaLoop:

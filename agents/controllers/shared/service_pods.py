@@ -10,16 +10,16 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.backends import SeenPods, is_headless, wants_zone_shares
 from podwire.agents.controllers.shared.core.pods import is_ready
-from podwire.emulator.kube.client.meta import key_of, labels_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import key_of, labels_of
 from podwire.emulator.kube.client.resource import PODS, SERVICES
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from podwire.agents.controllers.shared.context import ControllerContext
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.workqueue import WorkQueue
-
-    Object = dict[str, Any]
 
 
 # The index of Services by one label of their selector, and that of pods by each of their labels.

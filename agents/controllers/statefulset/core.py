@@ -14,19 +14,14 @@ from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import available_in_s, is_finished, is_ready
 from podwire.agents.controllers.shared.core.revisions import REVISION_HASH
 from podwire.agents.controllers.shared.core.template import template_hash
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    labels_of,
-    name_of,
-    namespace_of,
-    owner_reference,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, labels_of, owner_reference
 from podwire.emulator.kube.client.resource import STATEFULSETS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 POD_INDEX = "apps.kubernetes.io/pod-index"

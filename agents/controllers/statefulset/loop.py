@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.context import adds_to
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch, replacing
@@ -27,12 +27,11 @@ from podwire.agents.controllers.statefulset.core import (
     update_hash,
     wanted_ordinals,
 )
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import (
     is_deleting,
     labels_of,
-    name_of,
-    namespace_of,
     object_reference,
     owner_reference,
     uid_of,
@@ -46,8 +45,7 @@ from podwire.emulator.kube.client.resource import (
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class StatefulSetLoop:

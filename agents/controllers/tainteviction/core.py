@@ -9,20 +9,15 @@ from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Delete, Emit, Plan
 from podwire.agents.controllers.shared.core.pods import disruption_patch
-from podwire.emulator.kube.client.meta import (
-    key_of,
-    name_of,
-    namespace_of,
-    object_reference,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import key_of, object_reference, uid_of
 from podwire.emulator.kube.client.placement import tolerates
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def no_execute_taints(node: Object | None) -> list[Object]:

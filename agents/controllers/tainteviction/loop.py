@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, is_finished
 from podwire.agents.controllers.shared.record import ControllerRecord
@@ -12,13 +12,13 @@ from podwire.agents.controllers.tainteviction.core import (
     no_execute_taints,
     plan_eviction,
 )
-from podwire.emulator.kube.client.meta import is_deleting, key_of, name_of, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import is_deleting, key_of, uid_of
 from podwire.emulator.kube.client.resource import NODES, PODS
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class EvictionLoop:

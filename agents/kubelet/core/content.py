@@ -6,7 +6,7 @@ Objects the pod refers to are read from the API server when the pod starts.
 from __future__ import annotations
 
 import functools
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from podwire.agents.kubelet.core.environment import (
@@ -47,11 +47,10 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.agents.kubelet.core.volumes import VolumeFiles
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.kube.client.store import Lister
     from podwire.emulator.userland.workloads.image import Image
-
-    Object = dict[str, Any]
 
 _RESOURCES: Final = {
     "configmap": CONFIGMAPS,

@@ -20,9 +20,8 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
 
-    Object = Mapping[str, Any]
     # kind ("configmap" or "secret") and name → the object, None where there is none.
-    Lookup = Callable[[str, str], Object | None]
+    Lookup = Callable[[str, str], Mapping[str, Any] | None]
 
 _REFERENCE = re.compile(r"\$(\$|\(([^()]*)\))")
 # env_var names as of validation.IsEnvVarName; envFrom skips the others.
@@ -45,7 +44,7 @@ def expand(text: str, env: Mapping[str, str]) -> str:
     return _REFERENCE.sub(value, text)
 
 
-def mount_path_in(mount: Object, env: Mapping[str, str]) -> str:
+def mount_path_in(mount: Mapping[str, Any], env: Mapping[str, str]) -> str:
     """The path in the volume that a volumeMount takes; ContainerConfigError if it may not."""
     path = str(mount.get("subPath") or "")
     if expression := mount.get("subPathExpr"):
@@ -76,12 +75,12 @@ def command_line(
     return tuple(expand(word, env) for word in words)
 
 
-def service_environment(services: Iterable[Object], namespace: str) -> dict[str, str]:
+def service_environment(services: Iterable[Mapping[str, Any]], namespace: str) -> dict[str, str]:
     """Variables for all services with a ClusterIP in ``namespace``, and for ``kubernetes``.
 
     Both forms of pkg/kubelet/envvars: ``{NAME}_SERVICE_HOST`` and docker links.
     """
-    chosen: dict[str, Object] = {}
+    chosen: dict[str, Mapping[str, Any]] = {}
     for service in services:
         meta = service["metadata"]
         if service["spec"].get("clusterIP") in (None, "", "None"):
@@ -99,7 +98,7 @@ def service_environment(services: Iterable[Object], namespace: str) -> dict[str,
     return env
 
 
-def _one_service(name: str, spec: Object) -> dict[str, str]:
+def _one_service(name: str, spec: Mapping[str, Any]) -> dict[str, str]:
     prefix, ip, ports = name.upper().replace("-", "_"), spec["clusterIP"], spec["ports"]
     env = {f"{prefix}_SERVICE_HOST": ip, f"{prefix}_SERVICE_PORT": str(ports[0]["port"])}
     for port in ports:
@@ -153,7 +152,7 @@ def container_environment(
     config: KubeletConfig,
     *,
     image_env: Mapping[str, str],
-    services: Iterable[Object],
+    services: Iterable[Mapping[str, Any]],
     lookup: Lookup,
     hostname: str,
     pod_ips: tuple[str, ...],
@@ -184,7 +183,7 @@ def container_environment(
     return env
 
 
-def _env_from(source: Object, pod: PodSpec, lookup: Lookup) -> dict[str, str]:
+def _env_from(source: Mapping[str, Any], pod: PodSpec, lookup: Lookup) -> dict[str, str]:
     prefix = source.get("prefix", "")
     for field, kind in (("configMapRef", "configmap"), ("secretRef", "secret")):
         reference = source.get(field)
@@ -201,7 +200,7 @@ def _env_from(source: Object, pod: PodSpec, lookup: Lookup) -> dict[str, str]:
 
 
 def _env_value(
-    entry: Object,
+    entry: Mapping[str, Any],
     pod: PodSpec,
     container: ContainerSpec,
     config: KubeletConfig,
@@ -234,7 +233,9 @@ def _env_value(
     return None
 
 
-def resource_value(reference: Object, container: ContainerSpec, config: KubeletConfig) -> str:
+def resource_value(
+    reference: Mapping[str, Any], container: ContainerSpec, config: KubeletConfig
+) -> str:
     """A request or limit in units of the reference's divisor, rounded up.
 
     Without a limit, it is the node's capacity (resource.ExtractContainerResourceValue).
@@ -252,12 +253,12 @@ def resource_value(reference: Object, container: ContainerSpec, config: KubeletC
     return str(math.ceil(amount / (divisor or 1)))
 
 
-def text_data(obj: Object, kind: str) -> dict[str, str]:
+def text_data(obj: Mapping[str, Any], kind: str) -> dict[str, str]:
     """The keys of a ConfigMap or Secret as text."""
     return {key: value.decode("utf-8", "replace") for key, value in byte_data(obj, kind).items()}
 
 
-def byte_data(obj: Object, kind: str) -> dict[str, bytes]:
+def byte_data(obj: Mapping[str, Any], kind: str) -> dict[str, bytes]:
     """The keys of a ConfigMap or Secret as bytes."""
     if kind == "secret":
         return {key: base64.b64decode(value) for key, value in (obj.get("data") or {}).items()}

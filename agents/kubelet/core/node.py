@@ -10,8 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.agents.kubelet.config import KubeletConfig
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 UNDERLAY_ANNOTATION: Final = "podwire.dev/underlay"
 LEASE_NAMESPACE: Final = "kube-node-lease"

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    Object = Mapping[str, Any]
 
 DEFAULT_GRACE_S = 30
 
@@ -18,7 +17,7 @@ class ProbeSpec:
     """One probe; ``action`` is httpGet, tcpSocket, exec or grpc and ``detail`` its section."""
 
     action: str
-    detail: Object
+    detail: Mapping[str, Any]
     initial_delay_s: float
     period_s: float
     timeout_s: float
@@ -28,7 +27,7 @@ class ProbeSpec:
     grace_s: int | None = None
 
     @classmethod
-    def parse(cls, section: Object | None) -> ProbeSpec | None:
+    def parse(cls, section: Mapping[str, Any] | None) -> ProbeSpec | None:
         """Parse a probe; None if there is none or it has no action."""
         if not section:
             return None
@@ -51,10 +50,10 @@ class HookSpec(NamedTuple):
     """A hook; ``action`` is exec, httpGet, tcpSocket or sleep and ``detail`` its section."""
 
     action: str
-    detail: Object
+    detail: Mapping[str, Any]
 
     @classmethod
-    def parse(cls, container: Object, name: str) -> HookSpec | None:
+    def parse(cls, container: Mapping[str, Any], name: str) -> HookSpec | None:
         """Read ``postStart`` or ``preStop`` of a container; None if it has none."""
         section = (container.get("lifecycle") or {}).get(name) or {}
         return next((cls(*each) for each in section.items() if each[1] is not None), None)
@@ -67,10 +66,10 @@ class ContainerSpec(NamedTuple):
     image: str
     command: tuple[str, ...]
     args: tuple[str, ...]
-    env: tuple[Object, ...]
-    env_from: tuple[Object, ...]
-    ports: tuple[Object, ...]
-    mounts: tuple[Object, ...]
+    env: tuple[Mapping[str, Any], ...]
+    env_from: tuple[Mapping[str, Any], ...]
+    ports: tuple[Mapping[str, Any], ...]
+    mounts: tuple[Mapping[str, Any], ...]
     pull_policy: str
     working_dir: str
     stdin: bool
@@ -79,9 +78,9 @@ class ContainerSpec(NamedTuple):
     tty: bool
     always_restarted: bool
     read_only_root: bool
-    resources: Object
+    resources: Mapping[str, Any]
     # The container's securityContext over the pod's.
-    security: Object
+    security: Mapping[str, Any]
     readiness: ProbeSpec | None
     liveness: ProbeSpec | None
     startup: ProbeSpec | None
@@ -94,7 +93,9 @@ class ContainerSpec(NamedTuple):
     message_from_log: bool = False
 
     @classmethod
-    def parse(cls, section: Object, pod_security: Object | None = None) -> ContainerSpec:
+    def parse(
+        cls, section: Mapping[str, Any], pod_security: Mapping[str, Any] | None = None
+    ) -> ContainerSpec:
         """Read one entry of ``spec.containers``, and the pod's securityContext."""
         return cls(
             name=section["name"],
@@ -155,12 +156,12 @@ class PodSpec(NamedTuple):
     init_containers: tuple[ContainerSpec, ...]
     containers: tuple[ContainerSpec, ...]
     ephemeral_containers: tuple[ContainerSpec, ...]
-    volumes: tuple[Object, ...]
-    host_aliases: tuple[Object, ...]
-    obj: Object
+    volumes: tuple[Mapping[str, Any], ...]
+    host_aliases: tuple[Mapping[str, Any], ...]
+    obj: Mapping[str, Any]
 
     @classmethod
-    def parse(cls, obj: Object) -> PodSpec:
+    def parse(cls, obj: Mapping[str, Any]) -> PodSpec:
         """Read a Pod; KeyError only for what the API server guarantees."""
         meta, spec = obj["metadata"], obj["spec"]
         deleting = bool(meta.get("deletionTimestamp"))

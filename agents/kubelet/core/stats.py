@@ -6,14 +6,14 @@ The answer has the form of the real kubelet's /stats/summary
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # A rate over less than this says little.
 SHORTEST_S: Final = 5.0

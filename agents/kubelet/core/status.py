@@ -5,7 +5,7 @@ After pkg/kubelet/kubelet_pods.go generateAPIPodStatus and status/generate.go.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.core.record import State
 from podwire.emulator.kube.client.meta import format_time
@@ -16,8 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.record import ContainerRecord, PodRecord, Termination
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The conditions that the kubelet writes; all others are from other clients.
 _OWN = ("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled")

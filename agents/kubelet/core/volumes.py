@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.spec import PodSpec
     from podwire.emulator.kube.client.podclaims import PodClaim
 
-    Object = Mapping[str, Any]
     # audience → a service account token of the pod.
     TokenSource = Callable[[str], str]
 
@@ -71,7 +70,7 @@ def claim_names(pod: PodSpec) -> tuple[str, ...]:
     return tuple(dict.fromkeys(each.name for each in pod_claims(pod.name, pod.obj["spec"])))
 
 
-def directory_of(volume: Object) -> str:
+def directory_of(volume: Mapping[str, Any]) -> str:
     """Where the files of a PersistentVolume are on a node.
 
     Volumes of storage that is not emulated are a directory of each node that uses them.
@@ -127,7 +126,7 @@ def build_volumes(
 
 
 def _volume(
-    volume: Object,
+    volume: Mapping[str, Any],
     pod: PodSpec,
     config: KubeletConfig,
     lookup: Lookup,
@@ -169,15 +168,15 @@ def _volume(
     )
 
 
-def _mode(section: Object) -> int:
+def _mode(section: Mapping[str, Any]) -> int:
     """The permissions of files, without setuid."""
     mode = (section or {}).get("defaultMode")
     return DEFAULT_MODE if mode is None else int(mode) & 0o777
 
 
-def _own_modes(source: Object) -> tuple[tuple[str, int], ...]:
+def _own_modes(source: Mapping[str, Any]) -> tuple[tuple[str, int], ...]:
     """The permissions that items have of their own."""
-    section: Object = next((source[kind] for kind in API_KINDS if source.get(kind)), {})
+    section: Mapping[str, Any] = next((source[kind] for kind in API_KINDS if source.get(kind)), {})
     return tuple(
         (item["path"], int(item["mode"]) & 0o777)
         for item in section.get("items") or ()
@@ -206,7 +205,7 @@ def _persistent(used: PodClaim, pod: PodSpec, lookup: Lookup) -> VolumeFiles:
 
 
 def _source(
-    source: Object,
+    source: Mapping[str, Any],
     pod: PodSpec,
     config: KubeletConfig,
     lookup: Lookup,
@@ -228,7 +227,9 @@ def _source(
     return {}
 
 
-def _downward(item: Object, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[str, ...]) -> str:
+def _downward(
+    item: Mapping[str, Any], pod: PodSpec, config: KubeletConfig, pod_ips: tuple[str, ...]
+) -> str:
     if "fieldRef" in item:
         return field_value(item["fieldRef"]["fieldPath"], pod, config, pod_ips)
     reference = item["resourceFieldRef"]
@@ -239,7 +240,7 @@ def _downward(item: Object, pod: PodSpec, config: KubeletConfig, pod_ips: tuple[
     raise ContainerConfigError(f"container {wanted} not found")
 
 
-def _keys(section: Object, kind: str, lookup: Lookup) -> dict[str, bytes]:
+def _keys(section: Mapping[str, Any], kind: str, lookup: Lookup) -> dict[str, bytes]:
     name = section.get("secretName") or section["name"]
     found = lookup(kind, name)
     if found is None:

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
     from podwire.emulator.base.eras import ProxyBehavior
 
-    Object = Mapping[str, Any]
 
 Mode = Literal["iptables", "nftables"]
 
@@ -122,7 +121,9 @@ def _prefixes(values: Iterable[Any]) -> tuple[Prefix, ...]:
     return tuple(found)
 
 
-def read_service(service: Object, behavior: ProxyBehavior = MODERN.kube_proxy) -> list[ServicePort]:
+def read_service(
+    service: Mapping[str, Any], behavior: ProxyBehavior = MODERN.kube_proxy
+) -> list[ServicePort]:
     """The ports of a Service object; none for headless, ExternalName and ignored ones."""
     metadata, spec = service["metadata"], service.get("spec") or {}
     labels = metadata.get("labels") or {}
@@ -169,7 +170,7 @@ def read_service(service: Object, behavior: ProxyBehavior = MODERN.kube_proxy) -
     ]
 
 
-def read_service_cidrs(objects: Iterable[Object]) -> tuple[Prefix, ...]:
+def read_service_cidrs(objects: Iterable[Mapping[str, Any]]) -> tuple[Prefix, ...]:
     """Return the IPv4 ranges of ServiceCIDR objects, sorted and without duplicates."""
     texts = (text for each in objects for text in (each.get("spec") or {}).get("cidrs") or ())
     return tuple(sorted(set(_prefixes(texts))))
@@ -230,7 +231,7 @@ class Wanted(NamedTuple):
 
 
 def read_slice(
-    piece: Object, node_name: str, former: Mapping[Key, Backends] | None = None
+    piece: Mapping[str, Any], node_name: str, former: Mapping[Key, Backends] | None = None
 ) -> dict[Key, Backends]:
     """The endpoints of one EndpointSlice by service port.
 
@@ -252,7 +253,7 @@ def read_slice(
     return found
 
 
-def read_protocols(piece: Object) -> dict[str, str]:
+def read_protocols(piece: Mapping[str, Any]) -> dict[str, str]:
     """Return the protocol of each port of an EndpointSlice, by the port's name."""
     return {
         port.get("name") or "": (port.get("protocol") or "TCP").lower()
@@ -261,7 +262,7 @@ def read_protocols(piece: Object) -> dict[str, str]:
 
 
 def _read_endpoints(
-    entries: Iterable[Object], port: int, node_name: str, known: Backends
+    entries: Iterable[Mapping[str, Any]], port: int, node_name: str, known: Backends
 ) -> Backends:
     """The endpoints of one port; the addresses of ``known`` ones are valid."""
     found = Backends({}, {})
@@ -319,7 +320,7 @@ def _join(parts: list[Backends]) -> Backends:
     return Backends.of(endpoint for part in parts for endpoint in part.every())
 
 
-def _read_endpoint(entry: Object, ip: str, port: int, *, is_local: bool) -> Endpoint:
+def _read_endpoint(entry: Mapping[str, Any], ip: str, port: int, *, is_local: bool) -> Endpoint:
     conditions = entry.get("conditions") or {}
     # If absent, ready and serving are true.
     ready = conditions.get("ready") is not False

@@ -15,7 +15,6 @@ from podwire.emulator.kube.apimachinery.labels import from_label_selector
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    Object = Mapping[str, Any]
 
 # Marks new connections that a rule for sent packets accepts; weave-npc's mark.
 ACCEPTED: Final = "0x40000/0x40000"
@@ -119,7 +118,7 @@ class _Compiler:
         }
         self.lines: list[str] = []
 
-    def add(self, policy: Object) -> None:
+    def add(self, policy: Mapping[str, Any]) -> None:
         """Add the rules of one policy."""
         spec, namespace = policy["spec"], policy["metadata"]["namespace"]
         selector = from_label_selector(spec.get("podSelector") or {})
@@ -152,7 +151,11 @@ class _Compiler:
         self.sets[name] = known._replace(members=known.members | {pod.ip for pod in pods})
 
     def _accept(
-        self, direction: str, source: _Match, destination: _Match, ports: Sequence[Object] | None
+        self,
+        direction: str,
+        source: _Match,
+        destination: _Match,
+        ports: Sequence[Mapping[str, Any]] | None,
     ) -> None:
         chain, target = f"{self._layout.chain}-INGRESS", "ACCEPT"
         if direction == "egress":
@@ -167,7 +170,7 @@ class _Compiler:
                 self.lines.append(line)
 
     def _ports(
-        self, destination: _Match, ports: Sequence[Object] | None
+        self, destination: _Match, ports: Sequence[Mapping[str, Any]] | None
     ) -> Iterator[tuple[str, str]]:
         if not ports:
             yield "", ""
@@ -190,7 +193,7 @@ class _Compiler:
                 last = f":{each['endPort']}" if each.get("endPort") else ""
                 yield f"-p {protocol}", f"-m {protocol} --dport {port}{last}"
 
-    def _peers(self, peers: Sequence[Object] | None, namespace: str) -> Iterator[_Match]:
+    def _peers(self, peers: Sequence[Mapping[str, Any]] | None, namespace: str) -> Iterator[_Match]:
         if not peers:
             yield _Match("", "anywhere", self._pods)
             return
@@ -216,7 +219,7 @@ class _Compiler:
             where = namespace if spaces is None else f"selector: {_text(spaces)}"
             yield self._pod_match(pods, where, peer.get("podSelector") or {}, "all")
 
-    def _block(self, block: Object) -> _Match:
+    def _block(self, block: Mapping[str, Any]) -> _Match:
         cidr, excepted = block["cidr"], sorted(block.get("except") or ())
         words, comment = f"{{1}} {cidr}", f"cidr: {cidr}"
         if excepted:
@@ -226,7 +229,7 @@ class _Compiler:
         return _Match(words, comment)
 
     def _pod_match(
-        self, pods: Sequence[Pod], namespaces: str, selector: Object, which: str
+        self, pods: Sequence[Pod], namespaces: str, selector: Mapping[str, Any], which: str
     ) -> _Match:
         comment = f"pods: namespace: {namespaces}, selector: {_text(selector)}"
         name = self._set("hash:ip", frozenset(pod.ip for pod in pods), f"{which} {comment}")
@@ -241,7 +244,7 @@ class _Compiler:
         return name
 
 
-def _text(selector: Object) -> str:
+def _text(selector: Mapping[str, Any]) -> str:
     """A selector as text without quotes; it is complete, because it names the selector's set."""
     labels = sorted((selector.get("matchLabels") or {}).items())
     terms = [json.dumps(term, sort_keys=True) for term in selector.get("matchExpressions") or ()]
@@ -251,7 +254,7 @@ def _text(selector: Object) -> str:
 
 def compile_policies(
     layout: Layout,
-    policies: Iterable[Object],
+    policies: Iterable[Mapping[str, Any]],
     pods: Sequence[Pod],
     namespaces: Mapping[str, Mapping[str, str]],
 ) -> Rules:

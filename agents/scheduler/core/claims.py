@@ -8,12 +8,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.scheduler.core.static_volumes import StaticClaim, match_volumes, static_claim
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
     key_of,
-    name_of,
-    namespace_of,
     resource_version,
     uid_of,
 )
@@ -25,9 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.scheduler.core.cluster import PodInfo
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.store import Lister
-
-    Object = dict[str, Any]
 
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 CONFLICT = "node(s) had volume node affinity conflict"

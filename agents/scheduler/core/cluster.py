@@ -14,13 +14,8 @@ from podwire.agents.scheduler.core.preferences import ZONE
 from podwire.agents.scheduler.core.resources import amounts, nonzero_requests, pod_requests
 from podwire.agents.scheduler.core.topology import Rules, rules_of
 from podwire.emulator.kube.apimachinery.hostports import host_ports
-from podwire.emulator.kube.client.meta import (
-    controller_of,
-    labels_of,
-    name_of,
-    namespace_of,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import controller_of, labels_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -28,8 +23,6 @@ if TYPE_CHECKING:
     from podwire.agents.scheduler.core.findings import Finding
     from podwire.agents.scheduler.core.resources import Amounts
     from podwire.emulator.kube.apimachinery.hostports import HostPort
-
-    Object = dict[str, Any]
 
 # For nodes that do not report a number of pods; the default of the kubelet's --max-pods.
 DEFAULT_MAX_PODS = 110

@@ -11,7 +11,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery.labels import Selector, SelectorError, from_label_selector
-from podwire.emulator.kube.client.meta import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence

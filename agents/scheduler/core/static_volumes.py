@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.kube.apimachinery import quantity
-from podwire.emulator.kube.client.meta import key_of, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.placement import volume_fits_node
 from podwire.emulator.kube.client.volume_matching import (
     capacity_of,
@@ -17,7 +18,7 @@ from podwire.emulator.kube.client.volume_matching import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class StaticClaim(NamedTuple):

@@ -6,7 +6,7 @@ import argparse
 import asyncio
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import write_fault
@@ -20,9 +20,8 @@ from podwire.emulator.net.faults import ProcessFault, machine, machine_links
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor import SupervisorClient
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 # A node starts within a second or two, many on a busy host take longer.
 START_TIMEOUT_S: Final = 60.0

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.persistentvolume.removed_node import FILES_ON_NODE
 from podwire.agents.kubelet.core.volumes import directory_of
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import name_of
 from podwire.emulator.kube.client.placement import volume_fits_node
 from podwire.emulator.kube.client.resource import NODES, PERSISTENTVOLUMES
 from podwire.emulator.userland.shell.files import normalize

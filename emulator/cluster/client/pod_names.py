@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
@@ -19,10 +19,9 @@ from podwire.emulator.kube.client.resource import (
 )
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 # By the singular and the short name; plurals and groups are understood, too.
 KINDS: Final[dict[str, Resource]] = {

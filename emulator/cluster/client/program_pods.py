@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The program of the pod is outside: its container has nothing to do but to be there.
 IMAGE: Final = "registry.k8s.io/pause:3.10"

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import yaml
 
@@ -18,7 +18,7 @@ from podwire.emulator.cluster.spec.kind_config.translation import Translation
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE: Final = "node-role.kubernetes.io/control-plane"
 _NODE_PORTS: Final = (

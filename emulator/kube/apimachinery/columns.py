@@ -10,7 +10,7 @@ from podwire.emulator.kube.apimachinery.times import age
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Column(NamedTuple):
@@ -68,12 +68,12 @@ IMAGES: Final = wide("Images", "Images referenced by each container in the templ
 SELECTOR: Final = wide("Selector", "Label selector of the pods.")
 
 
-def age_of(obj: Obj, now: float) -> str:
+def age_of(obj: Object, now: float) -> str:
     """The Age cell."""
     return age(dig(obj, "metadata", "creationTimestamp"), now)
 
 
-def containers_and_images(obj: Obj) -> list[str]:
+def containers_and_images(obj: Object) -> list[str]:
     """The Containers and Images cells of a pod template."""
     containers = items(obj, "spec", "template", "spec", "containers")
     names = ",".join(str(c.get("name", "")) for c in containers)
@@ -99,13 +99,13 @@ def unset_if_empty(text: Any) -> str:
     return str(text) if text else "<unset>"
 
 
-def number_at(obj: Obj, *path: str) -> int:
+def number_at(obj: Object, *path: str) -> int:
     """The integer at a path, 0 where there is none."""
     value = dig(obj, *path)
     return value if isinstance(value, int) else 0
 
 
-def is_true(obj: Obj, condition: str) -> bool:
+def is_true(obj: Object, condition: str) -> bool:
     """Whether a condition of the object's status holds."""
     return any(
         c.get("type") == condition and c.get("status") == "True"

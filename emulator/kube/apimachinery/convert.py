@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
-def to_storage(resource: ResourceType, obj: Obj) -> Obj:
+def to_storage(resource: ResourceType, obj: Object) -> Object:
     """The version kept in etcd of an object sent as ``resource``."""
     if resource.to_storage is not None:
         return resource.to_storage(obj)
@@ -18,7 +18,7 @@ def to_storage(resource: ResourceType, obj: Obj) -> Obj:
     return obj
 
 
-def from_storage(resource: ResourceType, obj: Obj) -> Obj:
+def from_storage(resource: ResourceType, obj: Object) -> Object:
     """What a client of ``resource`` sees of an object kept in etcd."""
     if resource.from_storage is not None:
         return resource.from_storage(obj)

@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 
@@ -35,7 +35,7 @@ class FieldSelector(NamedTuple):
         return all((fields.get(t.field, "") == t.value) == t.equal for t in self.terms)
 
 
-def selectable_fields(resource: ResourceType, obj: Obj) -> dict[str, str]:
+def selectable_fields(resource: ResourceType, obj: Object) -> dict[str, str]:
     """The fields a field selector may name, with this object's values."""
     out = {"metadata.name": name_of(obj)}
     if resource.namespaced:

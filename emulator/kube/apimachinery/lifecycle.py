@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.gotext import string_list
 from podwire.emulator.kube.apimachinery.names import check_metadata, generate_name
 from podwire.emulator.kube.apimachinery.objects import (
-    Obj,
+    Object,
     copy_json,
     copy_without_nulls,
     dig,
@@ -40,14 +40,14 @@ class InvalidObjectError(errors.StatusError):
     """The 422 of an object that has failed validation, with the object as it was completed."""
 
     def __init__(
-        self, resource: ResourceType, new: Obj, old: Obj | None, found: list[FieldError]
+        self, resource: ResourceType, new: Object, old: Object | None, found: list[FieldError]
     ) -> None:
         error = errors.invalid(resource.kind, resource.group, name_of(new), found)
         super().__init__(error.code, error.reason, error.message, error.details)
         self.new, self.old, self.found = new, old, found
 
 
-def _begin(resource: ResourceType, new: Obj, old: Obj | None) -> None:
+def _begin(resource: ResourceType, new: Object, old: Object | None) -> None:
     if found := resource.strategy.begin(new, old):
         raise errors.invalid(resource.kind, resource.group, name_of(new), found)
 
@@ -62,7 +62,7 @@ def new_uid(rng: random.Random) -> str:
 
 
 def prepare_create(
-    resource: ResourceType, obj: Obj, *, namespace: str, now: float, rng: random.Random
+    resource: ResourceType, obj: Object, *, namespace: str, now: float, rng: random.Random
 ) -> None:
     """Fill a new object in place: names, identity, defaults, first status.
 
@@ -96,7 +96,9 @@ def prepare_create(
     complete_create(resource, obj)
 
 
-def check_namespace(resource: ResourceType, name: str, namespace: str, found: Obj | None) -> None:
+def check_namespace(
+    resource: ResourceType, name: str, namespace: str, found: Object | None
+) -> None:
     """StatusError if a namespace, ``found`` or not, takes no new object of this name."""
     if found is None:
         raise errors.not_found("namespaces", "", namespace)
@@ -114,7 +116,7 @@ def check_namespace(resource: ResourceType, name: str, namespace: str, found: Ob
     )
 
 
-def complete_create(resource: ResourceType, obj: Obj) -> None:
+def complete_create(resource: ResourceType, obj: Object) -> None:
     """Complete a new object, which has its identity, in place; StatusError 422."""
     strategy = resource.strategy
     strategy.set_defaults(obj)
@@ -129,7 +131,7 @@ def complete_create(resource: ResourceType, obj: Obj) -> None:
         raise InvalidObjectError(resource, obj, None, found)
 
 
-def _check_metadata(resource: ResourceType, obj: Obj) -> list[FieldError]:
+def _check_metadata(resource: ResourceType, obj: Object) -> list[FieldError]:
     return check_metadata(
         obj,
         namespaced=resource.namespaced,
@@ -139,8 +141,13 @@ def _check_metadata(resource: ResourceType, obj: Obj) -> list[FieldError]:
 
 
 def prepare_update(
-    resource: ResourceType, new: Obj, old: Obj, *, subresource: str = "", is_given: bool = False
-) -> Obj:
+    resource: ResourceType,
+    new: Object,
+    old: Object,
+    *,
+    subresource: str = "",
+    is_given: bool = False,
+) -> Object:
     """The object to store when ``old`` is replaced by ``new``; neither is changed.
 
     It may share parts with ``old``.  Of a ``new`` one that ``is_given``, those members are used up
@@ -154,7 +161,7 @@ def prepare_update(
     copied = copy_json if keeps_nulls else copy_without_nulls
     if subresource == "binding":
         # The server itself has made it of the old one, and nothing completes it.
-        out: Obj = {**new, "metadata": copied(new["metadata"])}
+        out: Object = {**new, "metadata": copied(new["metadata"])}
     elif is_given:
         out = {k: copied(v) if v is old.get(k) else v for k, v in new.items()}
         if not keeps_nulls:
@@ -234,7 +241,7 @@ def prepare_update(
     return out
 
 
-def _new_finalizers(meta: Obj, had: Obj) -> list[FieldError]:
+def _new_finalizers(meta: Object, had: Object) -> list[FieldError]:
     """Finalizers can only be added before the deletion."""
     known = had.get("finalizers") or []
     extra = sorted(f for f in meta.get("finalizers") or [] if f not in known)
@@ -247,7 +254,7 @@ def _new_finalizers(meta: Obj, had: Obj) -> list[FieldError]:
     return [fe.forbidden("metadata.finalizers", text)]
 
 
-def _immutable(fields: Iterable[Immutable], new: Obj, old: Obj) -> list[FieldError]:
+def _immutable(fields: Iterable[Immutable], new: Object, old: Object) -> list[FieldError]:
     out: list[FieldError] = []
     for field, printed in fields:
         value = dig(new, *field.split("."))
@@ -256,7 +263,7 @@ def _immutable(fields: Iterable[Immutable], new: Obj, old: Obj) -> list[FieldErr
     return out
 
 
-def _intent(resource: ResourceType, obj: Obj) -> Obj:
+def _intent(resource: ResourceType, obj: Object) -> Object:
     """Everything a user asks for; a status without a subresource is a field like others."""
     left_out = ["metadata", "kind", "apiVersion"]
     if resource.subresource("status") is not None:
@@ -264,9 +271,9 @@ def _intent(resource: ResourceType, obj: Obj) -> Obj:
     return {k: v for k, v in obj.items() if k not in left_out}
 
 
-def _status_update(resource: ResourceType, new: Obj, old: Obj) -> Obj:
+def _status_update(resource: ResourceType, new: Object, old: Object) -> Object:
     """``old`` with the status of ``new``; of a built-in kind, they share the other fields."""
-    out: Obj = {**old, "metadata": {**old["metadata"]}}
+    out: Object = {**old, "metadata": {**old["metadata"]}}
     if not resource.schema:
         out = copy_json(old)
     if "status" in new:
@@ -295,7 +302,7 @@ class Deletion(NamedTuple):
     """What to do: remove now, or store ``obj`` (None: nothing changed) and wait."""
 
     remove: bool
-    obj: Obj | None
+    obj: Object | None
 
 
 def delete_options(body: Any) -> DeleteOptions:
@@ -326,7 +333,9 @@ def delete_options(body: Any) -> DeleteOptions:
     )
 
 
-def plan_delete(resource: ResourceType, old: Obj, options: DeleteOptions, now: float) -> Deletion:
+def plan_delete(
+    resource: ResourceType, old: Object, options: DeleteOptions, now: float
+) -> Deletion:
     """Decide what a DELETE does to an object.  Raises StatusError 409 for failed preconditions."""
     meta = old["metadata"]
     for asked, have, what in (
@@ -354,7 +363,7 @@ def plan_delete(resource: ResourceType, old: Obj, options: DeleteOptions, now: f
     grace = strategy.grace_period_s(old, options.grace_s)
     if not finalizers and grace == 0 and not _spec_finalizers(resource, old):
         return Deletion(True, None)
-    out: Obj = copy_json(old)
+    out: Object = copy_json(old)
     new = out["metadata"]
     if finalizers:
         new["finalizers"] = finalizers
@@ -373,7 +382,7 @@ def plan_delete(resource: ResourceType, old: Obj, options: DeleteOptions, now: f
     return Deletion(False, None if out == old else out)
 
 
-def finished(resource: ResourceType, obj: Obj) -> bool:
+def finished(resource: ResourceType, obj: Object) -> bool:
     """Whether a terminating object can be removed: no finalizer or grace period is left."""
     meta = obj["metadata"]
     if not meta.get("deletionTimestamp") or meta.get("finalizers"):
@@ -383,5 +392,5 @@ def finished(resource: ResourceType, obj: Obj) -> bool:
     return meta.get("deletionGracePeriodSeconds") in (0, None)
 
 
-def _spec_finalizers(resource: ResourceType, obj: Obj) -> list[Any]:
+def _spec_finalizers(resource: ResourceType, obj: Object) -> list[Any]:
     return items(obj, "spec", "finalizers") if resource.strategy.has_spec_finalizers else []

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
     NameCheck = Callable[[str], list[str]]
 
@@ -226,7 +226,7 @@ def check_labels(labels: Any, field: str) -> list[FieldError]:
 
 
 def check_metadata(
-    obj: Obj, *, namespaced: bool, name_check: NameCheck, is_builtin: bool
+    obj: Object, *, namespaced: bool, name_check: NameCheck, is_builtin: bool
 ) -> list[FieldError]:
     """``metadata`` of a new object (apimachinery/pkg/api/validation/objectmeta.go)."""
     meta = obj.get("metadata") or {}

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, Final
 import orjson
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container
+    from collections.abc import Callable, Container, Mapping
 
-Obj = dict[str, Any]
+Object = dict[str, Any]
 # Most values are scalars: a look at their type costs less than a call.
 _SCALARS: Final = frozenset((str, int, float, bool, type(None)))
 # The fields that are maps and not structs, in the kinds that use ``omit_empty``.
@@ -90,7 +90,7 @@ def dig(obj: Any, *path: str) -> Any:
     return obj
 
 
-def sub(obj: Obj, key: str) -> Obj:
+def sub(obj: Object, key: str) -> Object:
     """The dict at ``key``, made if it is missing or null."""
     value = obj.get(key)
     if not isinstance(value, dict):
@@ -104,17 +104,23 @@ def items(obj: Any, *path: str) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def name_of(obj: Obj) -> str:
-    """``metadata.name`` or ""."""
-    return str(dig(obj, "metadata", "name") or "")
+def name_of(obj: Mapping[str, Any]) -> str:
+    """Return ``metadata.name``, or "" if there is none."""
+    try:
+        return str(obj["metadata"].get("name") or "")
+    except (KeyError, AttributeError, TypeError):
+        return ""
 
 
-def namespace_of(obj: Obj) -> str:
-    """``metadata.namespace`` or ""."""
-    return str(dig(obj, "metadata", "namespace") or "")
+def namespace_of(obj: Mapping[str, Any]) -> str:
+    """Return ``metadata.namespace``, or "" if there is none."""
+    try:
+        return str(obj["metadata"].get("namespace") or "")
+    except (KeyError, AttributeError, TypeError):
+        return ""
 
 
-def set_default(obj: Obj, key: str, value: Any) -> None:
+def set_default(obj: Object, key: str, value: Any) -> None:
     """Set a field that is missing or null, as Go's defaulting of nil pointers does."""
     if obj.get(key) is None:
         obj[key] = value
@@ -141,7 +147,7 @@ def drop_nulls(obj: Any) -> Any:
     return obj
 
 
-def omit_empty(obj: Obj, keep: Container[str] = ()) -> None:
+def omit_empty(obj: Object, keep: Container[str] = ()) -> None:
     """Remove what Go's ``omitempty`` leaves out, at every depth, in place.
 
     That is empty lists, maps and strings, zeros and false.  ``keep`` names the fields that are
@@ -162,7 +168,7 @@ def omit_empty(obj: Obj, keep: Container[str] = ()) -> None:
                     omit_empty(item, keep)
 
 
-def omit_empty_metadata(obj: Obj) -> None:
+def omit_empty_metadata(obj: Object) -> None:
     """Remove the empty lists and maps of ``metadata``, in place."""
     meta = obj.get("metadata") or {}
     for key in ("annotations", "finalizers", "labels", "ownerReferences"):
@@ -170,7 +176,7 @@ def omit_empty_metadata(obj: Obj) -> None:
             del meta[key]
 
 
-def add_finalizer(obj: Obj, name: str) -> None:
+def add_finalizer(obj: Object, name: str) -> None:
     """Have the object wait for whoever removes this name when it is deleted."""
     finalizers = obj["metadata"].setdefault("finalizers", [])
     if name not in finalizers:

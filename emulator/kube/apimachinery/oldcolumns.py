@@ -16,9 +16,9 @@ from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
-    Cell = Callable[[Obj, float], Any]
+    Cell = Callable[[Object, float], Any]
 
 # Kind → its columns, then those that ``-o wide`` adds.  A cell is that of today's column with the
 # same name, unless _CELLS has another.
@@ -102,11 +102,11 @@ def short_age(timestamp: Any, now: float) -> str:
     return "<unknown>" if at is None else short_duration(now - at)
 
 
-def _age(obj: Obj, now: float) -> str:
+def _age(obj: Object, now: float) -> str:
     return short_age(dig(obj, "metadata", "creationTimestamp"), now)
 
 
-def _of_nodeport(obj: Obj, now: float) -> str:
+def _of_nodeport(obj: Object, now: float) -> str:
     """The address of a Service from outside, as 1.5 names it."""
     external = ",".join(map(str, items(obj, "spec", "externalIPs")))
     kind = dig(obj, "spec", "type")
@@ -118,7 +118,7 @@ def _of_nodeport(obj: Obj, now: float) -> str:
     return ",".join(str(each.get("ip") or each.get("hostname")) for each in found) or "<pending>"
 
 
-def _node_status(obj: Obj, now: float) -> str:
+def _node_status(obj: Object, now: float) -> str:
     ready = next(
         (each for each in items(obj, "status", "conditions") if each.get("type") == "Ready"), None
     )
@@ -132,7 +132,7 @@ def _node_status(obj: Obj, now: float) -> str:
     return ",".join(words)
 
 
-def _event_source(obj: Obj, now: float) -> str:
+def _event_source(obj: Object, now: float) -> str:
     source = obj.get("source") or {}
     parts = (source.get("component") or obj.get("reportingComponent"), source.get("host"))
     return ", ".join(str(part) for part in parts if part)

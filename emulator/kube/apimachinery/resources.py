@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.columns import Printer
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.names import NameCheck
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.shapes import Shapes
 
     class Lister(Protocol):
         """Finds other stored objects, which are not to be changed."""
 
-        def __call__(self, resource: ResourceType, namespace: str, name: str) -> Obj | None: ...
+        def __call__(self, resource: ResourceType, namespace: str, name: str) -> Object | None: ...
 
-        def all(self, resource: ResourceType) -> Iterable[Obj]:
+        def all(self, resource: ResourceType) -> Iterable[Object]:
             """Those of a kind, of all namespaces."""
 
     class User(Protocol):
@@ -62,7 +62,7 @@ class Subresource(NamedTuple):
     kind: str = ""
     group: str = ""
     version: str = ""
-    update: Callable[[Obj, Obj], Obj] | None = None
+    update: Callable[[Object, Object], Object] | None = None
 
 
 STATUS: Final = Subresource("status", READ_WRITE)
@@ -90,19 +90,19 @@ def _no_errors(*_: Any) -> list[FieldError]:
     return []
 
 
-def _no_advice(_: Obj) -> list[str]:
+def _no_advice(_: Object) -> list[str]:
     return []
 
 
-def _no_paths(_: Obj) -> tuple[tuple[str | int, ...], ...]:
+def _no_paths(_: Object) -> tuple[tuple[str | int, ...], ...]:
     return ()
 
 
-def _no_fields(_: Obj) -> dict[str, Any]:
+def _no_fields(_: Object) -> dict[str, Any]:
     return {}
 
 
-def _no_grace(_: Obj, __: int | None) -> int:
+def _no_grace(_: Object, __: int | None) -> int:
     return 0
 
 
@@ -111,8 +111,8 @@ class OtherVersion(NamedTuple):
 
     version: str
     schema: str
-    to_storage: Callable[[Obj], Obj]
-    from_storage: Callable[[Obj], Obj]
+    to_storage: Callable[[Object], Object]
+    from_storage: Callable[[Object], Object]
 
 
 class Strategy(NamedTuple):
@@ -126,31 +126,31 @@ class Strategy(NamedTuple):
 
     # What is wrong with a name.
     validate_name: NameCheck = dns1123_subdomain
-    set_defaults: Callable[[Obj], None] = _nothing
+    set_defaults: Callable[[Object], None] = _nothing
     # Sets the first status, where that is not {}; what the client sent as status is gone by then,
     # unless ``has_first_status``.
-    prepare_for_create: Callable[[Obj], None] = _nothing
+    prepare_for_create: Callable[[Object], None] = _nothing
     # Whether a client creates the object together with its status, as kubelets do with their Node.
     has_first_status: bool = False
     # (new, old): takes over what an update may leave out.
-    prepare_for_update: Callable[[Obj, Obj], None] = _nothing
+    prepare_for_update: Callable[[Object, Object], None] = _nothing
     # (new, old or None): completes a defaulted object; its errors are reported without any others.
-    begin: Callable[[Obj, Obj | None], list[FieldError]] = _no_errors
-    validate: Callable[[Obj], list[FieldError]] = _no_errors
+    begin: Callable[[Object, Object | None], list[FieldError]] = _no_errors
+    validate: Callable[[Object], list[FieldError]] = _no_errors
     # Warnings about a valid object, for its author.
-    advise: Callable[[Obj], list[str]] = _no_advice
+    advise: Callable[[Object], list[str]] = _no_advice
     # False for kinds that programs update, where repeating the warnings helps no user.
     advises_on_update: bool = True
     # What only a new object has to fulfil.
-    validate_create: Callable[[Obj], list[FieldError]] = _no_errors
+    validate_create: Callable[[Object], list[FieldError]] = _no_errors
     # (new, old)
-    validate_update: Callable[[Obj, Obj], list[FieldError]] = _no_errors
+    validate_update: Callable[[Object, Object], list[FieldError]] = _no_errors
     immutable: tuple[Immutable, ...] = ()
     # Completes or refuses (StatusError 403) a new object by looking at others, as the default
     # admission plug-ins do.
-    admit: Callable[[Obj, Lister, random.Random], None] = _nothing
+    admit: Callable[[Object, Lister, random.Random], None] = _nothing
     # (new object, user): writes who has asked for it.
-    note_user: Callable[[Obj, Obj], None] | None = None
+    note_user: Callable[[Object, Object], None] | None = None
     # Whether a schema defines the kind: nulls may be values, and a status has to fulfil it, too.
     has_schema: bool = False
     # Whether its checks compile or run what users wrote: schemas, patterns, expressions.
@@ -160,13 +160,13 @@ class Strategy(NamedTuple):
     # The types of such a kind (schema/shapes.py).
     types: Callable[[], Shapes] | None = None
     # The fields of an object that its schema does not have, as keys and indexes.
-    unknown_fields: Callable[[Obj], tuple[tuple[str | int, ...], ...]] = _no_paths
+    unknown_fields: Callable[[Object], tuple[tuple[str | int, ...], ...]] = _no_paths
     # Whether metadata.generation counts the changes of what is wanted.
     has_generation: bool = False
     # Members of metadata that a write to ``/status`` may change.
     status_metadata: tuple[str, ...] = ("annotations", "labels")
     # What field selectors may name beside name and namespace; false and 0 are values, None is "".
-    selectable_fields: Callable[[Obj], dict[str, Any]] = _no_fields
+    selectable_fields: Callable[[Object], dict[str, Any]] = _no_fields
     # Whether a PUT may leave out which version it replaces.
     allow_unconditional_update: bool = True
     # Whether a PUT creates what is not there.
@@ -176,9 +176,9 @@ class Strategy(NamedTuple):
     # Names that cannot be deleted.
     immortal: tuple[str, ...] = ()
     # (object, the seconds asked for): how long a deleted object has to end.
-    grace_period_s: Callable[[Obj, int | None], int] = _no_grace
+    grace_period_s: Callable[[Object, int | None], int] = _no_grace
     # Changes an object whose deletion has to wait.
-    prepare_for_delete: Callable[[Obj], None] = _nothing
+    prepare_for_delete: Callable[[Object], None] = _nothing
     # Whether ``spec.finalizers``, emptied by the finalize subresource, hold up a deletion as well.
     has_spec_finalizers: bool = False
     # Whether new objects are taken by a namespace that is being terminated.
@@ -191,7 +191,7 @@ class Strategy(NamedTuple):
     # Whether the objects are what nodes measure at the time of the request.
     is_measured: bool = False
     # The answer to a kind that is not stored: the status of what was asked.
-    review: Callable[[Obj, User], Obj] | None = None
+    review: Callable[[Object, User], Object] | None = None
 
 
 class ResourceType(NamedTuple):
@@ -214,10 +214,10 @@ class ResourceType(NamedTuple):
     storage_version: str = ""
     other_versions: tuple[OtherVersion, ...] = ()
     # None where this version is the one that is stored.
-    to_storage: Callable[[Obj], Obj] | None = None
-    from_storage: Callable[[Obj], Obj] | None = None
+    to_storage: Callable[[Object], Object] | None = None
+    from_storage: Callable[[Object], Object] | None = None
     # Has a webhook convert these objects, which ``from_storage`` needs then.
-    prepare: Callable[[Iterable[Obj]], Awaitable[None]] | None = None
+    prepare: Callable[[Iterable[Object]], Awaitable[None]] | None = None
     strategy: Strategy = Strategy()
 
     @property

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class StatusError(PodwireError):
@@ -25,7 +25,7 @@ class StatusError(PodwireError):
         self.message = message
         self.details = details
 
-    def to_status(self) -> Obj:
+    def to_status(self) -> Object:
         """The ``v1 Status`` body, keys in the order of the Go struct."""
         return status_object(
             "Failure",
@@ -43,9 +43,9 @@ def status_object(
     reason: str = "",
     message: str = "",
     details: dict[str, Any] | None = None,
-) -> Obj:
+) -> Object:
     """A ``v1 Status``; empty members are left out as ``omitempty`` does."""
-    out: Obj = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": status}
+    out: Object = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": status}
     if message:
         out["message"] = message
     if reason:

@@ -32,7 +32,7 @@ from podwire.emulator.kube.apimachinery.shapes import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The real strict decoder stops after 100 findings (json.UnmarshalStrict).
 MAX_STRICT_ERRORS: Final = 100
@@ -141,7 +141,7 @@ def _parse(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = N
 
 
 def check(
-    obj: Obj, type_name: str, shapes: Shapes, *, strict: bool, dropped: list[str] | None = None
+    obj: Object, type_name: str, shapes: Shapes, *, strict: bool, dropped: list[str] | None = None
 ) -> list[str]:
     """Check ``obj`` against its type; return strict findings (empty unless ``strict``).
 
@@ -179,7 +179,7 @@ class _Walker:
         if self._strict and len(self.findings) < MAX_STRICT_ERRORS:
             self.findings.append(text)
 
-    def struct(self, obj: Obj, shape: TypeShape, path: str, stack: str) -> None:
+    def struct(self, obj: Object, shape: TypeShape, path: str, stack: str) -> None:
         if isinstance(obj, _Pairs):
             for key in obj.repeated:
                 self._report(f"duplicate field {quote(path + key)}")
@@ -258,7 +258,7 @@ class _Walker:
                 except UsageError as error:
                     raise DecodeError(str(error)) from None
 
-    def _pod_spec(self, spec: Obj, shape: TypeShape, path: str, stack: str) -> None:
+    def _pod_spec(self, spec: Object, shape: TypeShape, path: str, stack: str) -> None:
         known, text = self._shapes.known_specs, _text_of(spec)
         if text in known:
             return
@@ -293,7 +293,7 @@ class _Walker:
         )
 
 
-def _text_of(value: Obj) -> bytes:
+def _text_of(value: Object) -> bytes:
     """Its JSON, empty if it has a duplicate key or what only Python's encoder takes."""
     try:
         return orjson.dumps(value, option=orjson.OPT_PASSTHROUGH_SUBCLASS)

@@ -10,10 +10,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.emulator.kube.apimachinery.columns import Column, Printer
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def column_definitions(columns: tuple[Column, ...]) -> list[Obj]:
+def column_definitions(columns: tuple[Column, ...]) -> list[Object]:
     """``columnDefinitions``."""
     return [
         {
@@ -35,8 +35,8 @@ class TableOptions(NamedTuple):
     version: str = "v1"
 
 
-def _row(printer: Printer, obj: Obj, now: float, options: TableOptions) -> Obj:
-    row: Obj = {"cells": printer.row(obj, now)}
+def _row(printer: Printer, obj: Object, now: float, options: TableOptions) -> Object:
+    row: Object = {"cells": printer.row(obj, now)}
     if options.include_object == "Object":
         row["object"] = obj
     elif options.include_object == "Metadata":
@@ -46,11 +46,11 @@ def _row(printer: Printer, obj: Obj, now: float, options: TableOptions) -> Obj:
 
 def table(
     printer: Printer,
-    objects: Iterable[Obj],
+    objects: Iterable[Object],
     now: float,
-    metadata: Obj,
+    metadata: Object,
     options: TableOptions = TableOptions(),  # noqa: B008
-) -> Obj:
+) -> Object:
     """A Table of these objects; ``metadata`` is the list's own."""
     return {
         "kind": "Table",
@@ -61,12 +61,14 @@ def table(
     }
 
 
-def rows(printer: Printer, objects: Iterable[Obj], now: float, options: TableOptions) -> list[Obj]:
+def rows(
+    printer: Printer, objects: Iterable[Object], now: float, options: TableOptions
+) -> list[Object]:
     """The rows of a Table."""
     return [_row(printer, obj, now, options) for obj in objects]
 
 
-def partial_metadata(obj: Obj, version: str = "v1") -> Obj:
+def partial_metadata(obj: Object, version: str = "v1") -> Object:
     """``PartialObjectMetadata`` of an object."""
     return {
         "kind": "PartialObjectMetadata",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.kube.apimachinery.objects import parse_json
 from podwire.emulator.kube.client.errors import ApiError
@@ -11,7 +11,7 @@ from podwire.emulator.kube.client.errors import ApiError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class WatchEvent(NamedTuple):

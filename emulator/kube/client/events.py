@@ -20,10 +20,9 @@ if TYPE_CHECKING:
     from collections.abc import Coroutine, Mapping
 
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 # Events waiting to be sent; if there are more, the oldest are dropped.  client-go's broadcaster has
 # the same limit.

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.reflector import Changes, Reflector, Replace
@@ -16,12 +16,12 @@ from podwire.emulator.kube.client.store import Lister, Store
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.backoff import BackoffPolicy
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.kube.client.store import IndexFunction
 
-    Object = dict[str, Any]
     # event is ADDED (old None), MODIFIED, or DELETED (new None).
     Handler = Callable[[str, Object | None, Object | None], None]
 

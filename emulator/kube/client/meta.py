@@ -7,26 +7,14 @@ import functools
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.net.addr import Addr, parse_ip
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
-
-
-def name_of(obj: Mapping[str, Any]) -> str:
-    """``metadata.name``."""
-    name: str = obj["metadata"]["name"]
-    return name
-
-
-def namespace_of(obj: Mapping[str, Any]) -> str:
-    """``metadata.namespace``, empty for cluster-wide objects."""
-    namespace: str = obj["metadata"].get("namespace", "")
-    return namespace
 
 
 def uid_of(obj: Mapping[str, Any]) -> str:

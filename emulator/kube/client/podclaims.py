@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.kube.client.meta import controller_of, name_of, namespace_of, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import controller_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

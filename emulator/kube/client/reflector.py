@@ -8,18 +8,17 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.base.notices import level_of
 from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.answers import WatchEvent
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 # Batches (one socket read each) between the watch's reader and the store.
 MAX_PENDING_BATCHES = 256

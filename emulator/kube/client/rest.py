@@ -10,7 +10,7 @@ import aiohttp
 
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.rng import real_rng
-from podwire.emulator.kube.apimachinery.objects import dump_json
+from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
 from podwire.emulator.kube.client.answers import (
     WatchEvent,
     json_object,
@@ -19,7 +19,6 @@ from podwire.emulator.kube.client.answers import (
 )
 from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import name_of, namespace_of
 from podwire.emulator.kube.client.resource import EVENTS
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector
@@ -29,12 +28,12 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 
     from podwire.emulator.base.notices import ServerNotices
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
 
-    Object = dict[str, Any]
     Objects = list[Object]
     PatchKind = Literal["merge", "strategic", "json", "apply"]
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.client.informer import drop_managed_fields
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Owners whose last object is remembered.  A node has pods of few workloads at a time, and what is
 # remembered for longer than its pods live is 10 KB each.

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.kube.client.meta import join_key, key_of, labels_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import namespace_of
+from podwire.emulator.kube.client.meta import join_key, key_of, labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
+
     IndexFunction = Callable[[Object], Collection[str]]
     Selector = Mapping[str, str] | Callable[[Mapping[str, str]], bool]
 

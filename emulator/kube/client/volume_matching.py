@@ -9,10 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import quantity
 from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
-from podwire.emulator.kube.client.meta import is_deleting, labels_of, name_of, namespace_of, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, labels_of, uid_of
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The provisioner of a class whose volumes an administrator creates.
 NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"

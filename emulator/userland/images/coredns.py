@@ -28,13 +28,13 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.informer import Handler, Informer
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.userland.dns.core.corefile import ServerBlock
     from podwire.emulator.userland.dns.core.server import DnsServer
     from podwire.emulator.userland.workloads.context import ContainerContext
 
-    Object = dict[str, Any]
     Changed = Callable[[Object | None, Object | None], None]
 
 LATEST: Final = "1.11.3"

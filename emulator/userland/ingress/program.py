@@ -10,9 +10,10 @@ import ssl
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.patterns import Pattern
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.informer import SharedInformers
-from podwire.emulator.kube.client.meta import key_of, name_of, namespace_of
+from podwire.emulator.kube.client.meta import key_of
 from podwire.emulator.kube.client.resource import (
     ENDPOINTSLICES,
     INGRESSCLASSES,
@@ -47,10 +48,9 @@ from podwire.emulator.userland.workloads.tls_files import self_signed, tls_conte
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.userland.workloads.context import ContainerContext
-
-    Object = dict[str, Any]
 
 CONTROLLER: Final = "k8s.io/ingress-nginx"
 FAKE_SUBJECT: Final = "CN=Kubernetes Ingress Controller Fake Certificate,O=Acme Co"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.client.informer import Informer
 
@@ -11,11 +11,10 @@ if TYPE_CHECKING:
     import logging
     from collections.abc import Mapping
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.informer import Handler
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
-
-    Object = dict[str, Any]
 
 _METADATA: Final = ("name", "namespace", "uid", "resourceVersion", "labels")
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Processor time for which one request may hold all others up.
 MAX_STRETCH_S = 0.05
@@ -74,7 +74,7 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 WIDGETS = "/apis/example.com/v1/namespaces/default/widgets"
 
 
-def definition(name: str, properties: Obj) -> Obj:
+def definition(name: str, properties: Object) -> Object:
     schema = {"openAPIV3Schema": {"type": "object", "properties": properties}}
     return {
         "metadata": {"name": f"{name}s.example.com"},
@@ -122,7 +122,7 @@ class Client:
         stop.set()
         return await watchdog
 
-    async def make(self, path: str, obj: Obj) -> float:
+    async def make(self, path: str, obj: Object) -> float:
         return await self.send(path, json.dumps(obj).encode(), 201)
 
     async def time(self, name: str, path: str, body: bytes, code: int, media: str = JSON) -> None:
@@ -167,7 +167,7 @@ async def test_no_body_holds_the_loop(client: Client) -> None:
 async def test_no_expression_of_admission_holds_the_loop(client: Client) -> None:
     costly = COSTLY.replace("NUMBERS", str([1] * 300))
 
-    def rules(plural: str) -> list[Obj]:
+    def rules(plural: str) -> list[Object]:
         about = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"]}
         return [about | {"resources": [plural]}]
 

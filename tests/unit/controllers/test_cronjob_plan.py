@@ -16,7 +16,8 @@ from podwire.agents.controllers.cronjob.core import (
     with_started,
 )
 from podwire.agents.controllers.shared.core.actions import Delete, Emit
-from podwire.emulator.kube.client.meta import format_time, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import format_time
 
 Object = dict[str, Any]
 # 10:00 of a day in 2023.

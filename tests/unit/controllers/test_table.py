@@ -18,13 +18,9 @@ from podwire.agents.controllers.table import CONTROLLERS, load
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.role import RoleEnv
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client import RestClient
-from podwire.emulator.kube.client.meta import (
-    annotations_of,
-    name_of,
-    namespace_of,
-    object_reference,
-)
+from podwire.emulator.kube.client.meta import annotations_of, object_reference
 from podwire.emulator.kube.client.resource import (
     EVENTS,
     NAMESPACES,

@@ -12,7 +12,8 @@ import pytest
 from podwire.agents.scheduler import SchedulerConfig, run_scheduler, volumes
 from podwire.emulator.base.clock import real_clock
 from podwire.emulator.host.role import RoleEnv
-from podwire.emulator.kube.client.meta import annotations_of, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import annotations_of
 from podwire.emulator.kube.client.placement import SELECTED_NODE
 from podwire.emulator.kube.client.resource import (
     NODES,

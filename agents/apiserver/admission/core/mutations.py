@@ -15,7 +15,7 @@ from podwire.emulator.kube.apimachinery.kinds.admissionregistration.expressions 
     compiled,
     variables_of,
 )
-from podwire.emulator.kube.apimachinery.objects import Obj, dig
+from podwire.emulator.kube.apimachinery.objects import Object, dig
 from podwire.emulator.kube.apimachinery.patch import applyconfigurations, jsonpatches
 
 if TYPE_CHECKING:
@@ -29,7 +29,9 @@ class MutationError(Exception):
     """A mutation that fails; whether the request does is the policy's choice."""
 
 
-def mutated(policy: Obj, mutation: Obj, names: Obj, budget: Budget, types: Types) -> Obj:
+def mutated(
+    policy: Object, mutation: Object, names: Object, budget: Budget, types: Types
+) -> Object:
     """The object of ``names``, the variables of expressions, after one mutation of a policy.
 
     MutationError if it fails; StatusError if its patch makes what no such object is.
@@ -37,7 +39,7 @@ def mutated(policy: Obj, mutation: Obj, names: Obj, budget: Budget, types: Types
     given = variables_of(policy["spec"])
     names = {**names, "jsonpatch": _KEYS}
     names["variables"] = Variables(given, names, budget)
-    obj: Obj = names["object"]
+    obj: Object = names["object"]
     is_patch = mutation.get("patchType") == "JSONPatch"
     text = str(dig(mutation, "jsonPatch" if is_patch else "applyConfiguration", "expression"))
     try:
@@ -60,20 +62,20 @@ def mutated(policy: Obj, mutation: Obj, names: Obj, budget: Budget, types: Types
     return found
 
 
-def _configuration(value: Any, budget: Budget) -> Obj:
+def _configuration(value: Any, budget: Budget) -> Object:
     if not isinstance(value, Struct):
         raise CelError("unsupported return type from ApplyConfiguration expression")
-    found: Obj = to_json(value, budget)
+    found: Object = to_json(value, budget)
     return {key: each for key, each in found.items() if key not in ("apiVersion", "kind")}
 
 
-def _operations(value: Any, budget: Budget) -> list[Obj]:
+def _operations(value: Any, budget: Budget) -> list[Object]:
     """The operations of a patch; each value is an object of its own."""
-    out: list[Obj] = []
+    out: list[Object] = []
     for each in value if type(value) is list else [value]:
         if not isinstance(each, Struct) or each.cel_type != PATCH:
             raise ValueError("JSONPatchType.expression should evaluate to array of JSONPatch")
-        operation: Obj = {key: str(each.fields.get(key) or "") for key in ("op", "path", "from")}
+        operation: Object = {key: str(each.fields.get(key) or "") for key in ("op", "path", "from")}
         if not operation["from"]:
             del operation["from"]
         if "value" in each.fields:
@@ -82,7 +84,7 @@ def _operations(value: Any, budget: Budget) -> list[Obj]:
     return out
 
 
-def _patched(obj: Obj, operations: list[Obj], types: Types) -> Obj:
+def _patched(obj: Object, operations: list[Object], types: Types) -> Object:
     try:
         found = jsonpatches.apply(operations, obj)
     except jsonpatches.PatchTestError:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # HTTP's code for the reasons that a policy may give.
 _CODES: Final = {"Unauthorized": 401, "Forbidden": 403, "RequestEntityTooLarge": 413}
@@ -43,7 +43,7 @@ class Variables:
 
     cel_type = "object"
 
-    def __init__(self, given: tuple[tuple[str, str], ...], names: Obj, budget: Budget) -> None:
+    def __init__(self, given: tuple[tuple[str, str], ...], names: Object, budget: Budget) -> None:
         """``given`` are their names and expressions, which may use those before."""
         self._programs = {
             name: compiled(expression, given[:i]) for i, (name, expression) in enumerate(given)
@@ -60,7 +60,7 @@ class Variables:
         return self._known[name]
 
 
-def conditions_fit(conditions: Iterable[Obj], names: Obj) -> bool:
+def conditions_fit(conditions: Iterable[Object], names: Object) -> bool:
     """Whether all match conditions hold; ConditionError if none is false and one fails."""
     budget = Budget()
     error: ConditionError | None = None
@@ -77,7 +77,7 @@ def conditions_fit(conditions: Iterable[Obj], names: Obj) -> bool:
     return True
 
 
-def refusals(policy: Obj, names: Obj) -> list[Denial]:
+def refusals(policy: Object, names: Object) -> list[Denial]:
     """What a policy has against a request; ``names`` are the variables of its expressions."""
     spec = policy.get("spec") or {}
     fails = spec.get("failurePolicy") != "Ignore"
@@ -107,7 +107,7 @@ def refusals(policy: Obj, names: Obj) -> list[Denial]:
 
 
 def _message(
-    validation: Obj, names: Obj, budget: Budget, given: tuple[tuple[str, str], ...]
+    validation: Object, names: Object, budget: Budget, given: tuple[tuple[str, str], ...]
 ) -> str:
     if not validation.get("messageExpression"):
         return ""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Reinvocation:
@@ -22,14 +22,14 @@ class Reinvocation:
         self._is_repeat = False
         self._invoked: set[Hashable] = set()
         self._due: set[Hashable] = set()
-        self._left: Obj | None = None
+        self._left: Object | None = None
 
     @property
     def wants_repeat(self) -> bool:
         """Whether somebody would be asked again, now or after a further change."""
         return bool(self._due or self._invoked)
 
-    def begin(self, obj: Obj | None) -> None:
+    def begin(self, obj: Object | None) -> None:
         """The object arrives."""
         if self._is_repeat and obj != self._left:
             self.note_change()
@@ -47,7 +47,7 @@ class Reinvocation:
         self._due |= self._invoked
         self._invoked.clear()
 
-    def end(self, obj: Obj | None) -> None:
+    def end(self, obj: Object | None) -> None:
         """The object goes on to others."""
         self._is_repeat = True
         self._left = obj

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.admission.core.typed import Types
     from podwire.agents.apiserver.protocol.call import RequestInfo
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 GROUP: Final = "admissionregistration.k8s.io"
@@ -30,12 +30,12 @@ class AdmissionRequest(NamedTuple):
     subresource: str
     namespace: str
     name: str
-    obj: Obj | None
-    old: Obj | None
+    obj: Object | None
+    old: Object | None
     request_info: RequestInfo
 
     @property
-    def shown(self) -> Obj:
+    def shown(self) -> Object:
         """The object that there is, or was."""
         return self.obj or self.old or {}
 
@@ -51,23 +51,25 @@ class AdmissionContext(Protocol):
     def versions(self, request: AdmissionRequest) -> list[str]:
         """In which the resource is served."""
 
-    def namespace(self, request: AdmissionRequest) -> Obj | None:
+    def namespace(self, request: AdmissionRequest) -> Object | None:
         """The object's namespace, None if it is in none."""
 
-    def converted(self, request: AdmissionRequest, obj: Obj | None, version: str) -> Obj | None:
+    def converted(
+        self, request: AdmissionRequest, obj: Object | None, version: str
+    ) -> Object | None:
         """The object in another version of its resource."""
 
-    def restored(self, request: AdmissionRequest, obj: Obj, version: str) -> Obj:
+    def restored(self, request: AdmissionRequest, obj: Object, version: str) -> Object:
         """The opposite."""
 
-    def types(self, request: AdmissionRequest, obj: Obj) -> tuple[ResourceType, Types]:
+    def types(self, request: AdmissionRequest, obj: Object) -> tuple[ResourceType, Types]:
         """The resource in the object's version, and its types."""
 
-    def names(self, request: AdmissionRequest, version: str, uid: str) -> Obj:
+    def names(self, request: AdmissionRequest, version: str, uid: str) -> Object:
         """The variables of expressions."""
 
 
-def _rule_fits(rule: Obj, request: AdmissionRequest, version: str) -> bool:
+def _rule_fits(rule: Object, request: AdmissionRequest, version: str) -> bool:
     resource = request.resource
     if not {"*", request.operation} & {*items(rule, "operations")}:
         return False
@@ -90,7 +92,7 @@ def _rule_fits(rule: Obj, request: AdmissionRequest, version: str) -> bool:
 
 
 def version_meant(
-    rules: Iterable[Obj], request: AdmissionRequest, versions: Iterable[str], policy: str
+    rules: Iterable[Object], request: AdmissionRequest, versions: Iterable[str], policy: str
 ) -> str:
     """The version of the resource that some rule names, "" if none fits.
 
@@ -103,7 +105,7 @@ def version_meant(
     return next((v for v in known if any(_rule_fits(rule, request, v) for rule in rules)), "")
 
 
-def _selects(selector: Obj | None, labels: Any) -> bool:
+def _selects(selector: Object | None, labels: Any) -> bool:
     if not selector:
         return True
     try:
@@ -113,7 +115,7 @@ def _selects(selector: Obj | None, labels: Any) -> bool:
     return parsed is None or parsed.matches(labels or {})
 
 
-def selectors_fit(section: Obj, request: AdmissionRequest, namespace: Obj | None) -> bool:
+def selectors_fit(section: Object, request: AdmissionRequest, namespace: Object | None) -> bool:
     """``namespaceSelector`` and ``objectSelector``; ``namespace`` is the object's."""
     is_namespace = request.resource.plural == "namespaces" and not request.resource.group
     if is_namespace:
@@ -130,7 +132,7 @@ def selectors_fit(section: Obj, request: AdmissionRequest, namespace: Obj | None
     )
 
 
-def gvk(resource: ResourceType, version: str, obj: Obj | None) -> Obj:
+def gvk(resource: ResourceType, version: str, obj: Object | None) -> Object:
     """The kind of an object, which may be that of a subresource."""
     text = str((obj or {}).get("apiVersion") or resource.group_version)
     group, _, own = text.rpartition("/")
@@ -139,10 +141,10 @@ def gvk(resource: ResourceType, version: str, obj: Obj | None) -> Obj:
     return {"group": group, "version": version if same else own, "kind": kind}
 
 
-def attributes(request: AdmissionRequest, version: str, uid: str) -> Obj:
+def attributes(request: AdmissionRequest, version: str, uid: str) -> Object:
     """``request`` of an AdmissionReview, and in expressions, without the objects."""
     resource, user = request.resource, request.request_info.user
-    found: Obj = {
+    found: Object = {
         "uid": uid,
         "kind": gvk(resource, version, request.shown),
         "resource": {"group": resource.group, "version": version, "resource": resource.plural},

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.status import StatusError, bad_request
 
 if TYPE_CHECKING:
     from podwire.agents.apiserver.admission.core.request import AdmissionRequest
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class InvalidResponseError(Exception):
@@ -27,12 +27,12 @@ class Response(NamedTuple):
     """``patch`` are operations of RFC 6902."""
 
     allowed: bool
-    result: Obj
-    patch: list[Obj]
+    result: Object
+    patch: list[Object]
     warnings: tuple[str, ...]
 
 
-def review(request: AdmissionRequest, hook: Obj, version: str, uid: str) -> Obj:
+def review(request: AdmissionRequest, hook: Object, version: str, uid: str) -> Object:
     """The body for a webhook; ``version`` is the one of the objects."""
     known = [each for each in items(hook, "admissionReviewVersions") if each in ("v1", "v1beta1")]
     if not known:
@@ -47,7 +47,7 @@ def review(request: AdmissionRequest, hook: Obj, version: str, uid: str) -> Obj:
     }
 
 
-def read_response(data: bytes, sent: Obj, *, mutates: bool) -> Response:
+def read_response(data: bytes, sent: Object, *, mutates: bool) -> Response:
     """Read a webhook's answer to a review; InvalidAnswerError."""
     try:
         body: Any = json.loads(data)
@@ -77,7 +77,7 @@ def _invalid(text: str) -> InvalidResponseError:
     return InvalidResponseError(f"received invalid webhook response: {text}")
 
 
-def _check_patch(response: Obj, *, mutates: bool) -> None:
+def _check_patch(response: Object, *, mutates: bool) -> None:
     patch, kind = response.get("patch"), response.get("patchType")
     if not mutates:
         for key, value in (("patch", patch), ("patchType", kind)):
@@ -91,7 +91,7 @@ def _check_patch(response: Obj, *, mutates: bool) -> None:
         raise InvalidResponseError(f'unsupported patch type "{kind}"')
 
 
-def _patch(text: Any) -> list[Obj]:
+def _patch(text: Any) -> list[Object]:
     if not text:
         return []
     try:
@@ -103,7 +103,7 @@ def _patch(text: Any) -> list[Obj]:
     return found
 
 
-def denied(name: str, result: Obj) -> StatusError:
+def denied(name: str, result: Object) -> StatusError:
     """The refusal of a webhook, in its own words."""
     message, reason = str(result.get("message") or ""), str(result.get("reason") or "")
     text = f'admission webhook "{name}" denied the request'

@@ -8,7 +8,7 @@ from podwire.emulator.kube.apimachinery import strict
 from podwire.emulator.kube.apimachinery.status import internal
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.shapes import Shapes
 
 
@@ -20,7 +20,7 @@ class Types(NamedTuple):
     # Whether its schema is that of a custom resource, by which it is pruned and validated later.
     is_custom: bool = False
 
-    def read(self, obj: Obj, *, knows_all: bool) -> None:
+    def read(self, obj: Object, *, knows_all: bool) -> None:
         """Decode a patched object in place; StatusError 500 if it is none of its kind.
 
         Unknown fields are lost; if ``knows_all``, they are errors, too.

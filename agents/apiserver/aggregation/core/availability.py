@@ -11,26 +11,28 @@ from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import 
 from podwire.emulator.kube.apimachinery.objects import copy_json, items, sub
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _unavailable(reason: str, message: str) -> Obj:
+def _unavailable(reason: str, message: str) -> Object:
     return {"type": AVAILABLE, "status": "False", "reason": reason, "message": message}
 
 
-def passed() -> Obj:
+def passed() -> Object:
     """The condition of a group whose server has answered."""
     message = "all checks passed"
     return {"type": AVAILABLE, "status": "True", "reason": "Passed", "message": message}
 
 
-def failed_discovery(url: str, why: str) -> Obj:
+def failed_discovery(url: str, why: str) -> Object:
     """The condition of a group whose server does not tell what it serves."""
     message = f"failing or missing response from {url}: {why}"
     return _unavailable("FailedDiscoveryCheck", message)
 
 
-def objection(reference: Obj, port: int, service: Obj | None, endpoints: Obj | None) -> Obj | None:
+def objection(
+    reference: Object, port: int, service: Object | None, endpoints: Object | None
+) -> Object | None:
     """The condition of a group that nobody can serve; None if the server is worth asking.
 
     ``reference`` is the APIService's ``spec.service``.
@@ -56,13 +58,13 @@ def objection(reference: Obj, port: int, service: Obj | None, endpoints: Obj | N
     return None
 
 
-def with_condition(obj: Obj, new: Obj, at: str) -> Obj:
+def with_condition(obj: Object, new: Object, at: str) -> Object:
     """An APIService with this condition; ``at`` is the time now.  The same object if it has it."""
     had = condition(obj)
     if all(had.get(key) == value for key, value in new.items()):
         return obj
     since = had.get("lastTransitionTime") if had.get("status") == new["status"] else None
-    out: Obj = copy_json(obj)
+    out: Object = copy_json(obj)
     kept = [each for each in items(out, "status", "conditions") if each.get("type") != AVAILABLE]
     sub(out, "status")["conditions"] = [*kept, {**new, "lastTransitionTime": since or at}]
     return out

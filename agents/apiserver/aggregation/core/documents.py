@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def resources_in(document: Any) -> list[Obj]:
+def resources_in(document: Any) -> list[Object]:
     """The resources of an APIResourceList; ValueError if it is none."""
     found = document.get("resources") if isinstance(document, dict) else None
     if not isinstance(found, list) or not all(
@@ -23,9 +23,9 @@ def resources_in(document: Any) -> list[Obj]:
     return found
 
 
-def aggregated(resources: Iterable[Obj], group: str, version: str) -> list[Obj]:
+def aggregated(resources: Iterable[Object], group: str, version: str) -> list[Object]:
     """The resources of a group and version as an APIVersionDiscovery has them."""
-    out: dict[str, Obj] = {}
+    out: dict[str, Object] = {}
     for each in sorted(resources, key=lambda r: str(r["name"])):
         plural, _, subresource = each["name"].partition("/")
         kind = {

@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.kinds.apiregistration.apiservice import 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Of groups that come with Kubernetes; that of custom resources is the last.
 GROUP_PRIORITIES: Final = {
@@ -76,7 +76,7 @@ def served_here(group: str, version: str) -> Served:
     return Served(group, version, priority, _VERSION_PRIORITIES.get((group, version), stage))
 
 
-def served_elsewhere(service: Obj) -> Served:
+def served_elsewhere(service: Object) -> Served:
     """The group and version of an APIService."""
     spec = service["spec"]
     priorities = (int(spec.get(key) or 0) for key in ("groupPriorityMinimum", "versionPriority"))
@@ -104,7 +104,7 @@ def _rank(served: Served) -> tuple[int, int, int, int]:
     return (served.version_priority, stage, int(found[1]), int(found[3] or 0))
 
 
-def local_service(served: Served) -> Obj:
+def local_service(served: Served) -> Object:
     """The APIService of a group that this server serves, as it is created."""
     when = "onstart" if served.group in GROUP_PRIORITIES else "true"
     return {

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.agents.apiserver.config import UserInfo
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 USER: Final = "X-Remote-User"
 GROUP: Final = "X-Remote-Group"
@@ -60,7 +60,7 @@ def passed_on(headers: Iterable[tuple[str, str]], user: UserInfo) -> list[tuple[
     return kept + user_headers(user)
 
 
-def trust(client_ca: str, front_proxy_ca: str) -> Obj:
+def trust(client_ca: str, front_proxy_ca: str) -> Object:
     """The ConfigMap that extension servers read; both are PEM."""
     return {
         "metadata": {"name": CONFIG_MAP},

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.kube.apimachinery.objects import Obj, dig, dump_json, items
+from podwire.emulator.kube.apimachinery.objects import Object, dig, dump_json, items
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -16,7 +16,7 @@ VERBS: Final = ("get", "put", "post", "delete", "patch")
 _SCHEMAS: Final = "#/components/schemas/"
 
 
-def read(document: bytes) -> Obj:
+def read(document: bytes) -> Object:
     """An OpenAPI document of any version as one of version 3; ValueError if it is none."""
     found = json.loads(document.replace(b"#/definitions/", _SCHEMAS.encode()))
     if not isinstance(found, dict) or not isinstance(found.get("paths"), dict):
@@ -31,10 +31,10 @@ def read(document: bytes) -> Obj:
     }
 
 
-def _operations(item: Any) -> Obj:
+def _operations(item: Any) -> Object:
     """The operations of a path, with their parameters in version 3's form."""
     shared = [_parameter(each) for each in items(item, "parameters") if each.get("in") != "body"]
-    out: Obj = {"parameters": shared} if shared else {}
+    out: Object = {"parameters": shared} if shared else {}
     for verb in VERBS:
         if not isinstance(found := dig(item, verb), dict):
             continue
@@ -56,29 +56,29 @@ def _operations(item: Any) -> Obj:
     return out
 
 
-def _parameter(found: Obj) -> Obj:
+def _parameter(found: Object) -> Object:
     outside = ("name", "in", "description", "required")
     schema = {key: value for key, value in found.items() if key not in outside}
     return {key: found[key] for key in outside if key in found} | {"schema": schema}
 
 
-def _response(found: Obj, produces: Iterable[str]) -> Obj:
-    out: Obj = {"description": found.get("description", "")}
+def _response(found: Object, produces: Iterable[str]) -> Object:
+    out: Object = {"description": found.get("description", "")}
     if "schema" in found:
         media = [*produces] or ["application/json"]
         out["content"] = {each: {"schema": found["schema"]} for each in media}
     return out
 
 
-def only(document: Obj, path: str) -> Obj:
+def only(document: Object, path: str) -> Object:
     """What a document has below a path, and the schemas that this needs."""
     base = path.rstrip("/") + "/"
     paths = {k: v for k, v in document["paths"].items() if k == path or k.startswith(base)}
-    schemas: Obj = dig(document, "components", "schemas") or {}
+    schemas: Object = dig(document, "components", "schemas") or {}
     group, version = path.strip("/").split("/")[1:]
     todo = [name for name, schema in schemas.items() if _is_of(schema, group, version)]
     todo += _references(paths)
-    found: Obj = {}
+    found: Object = {}
     while todo:
         name = todo.pop()
         if name not in found and name in schemas:
@@ -98,7 +98,7 @@ def _references(node: Any) -> list[str]:
     return [each.partition('"')[0] for each in text.split(_SCHEMAS)[1:]]
 
 
-def plain(document: Obj) -> tuple[Obj, Obj]:
+def plain(document: Object) -> tuple[Object, Object]:
     """Definitions and operations as version 2 has them, as far as kubectl reads them."""
     definitions = {
         name: _without_wrappers(schema)

@@ -19,7 +19,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 AUTOUPDATE: Final = "rbac.authorization.kubernetes.io/autoupdate"
 CONTROLLER_MANAGER: Final = "system:kube-controller-manager"
@@ -255,15 +255,15 @@ _SYSTEM: Final = {
 }
 
 
-def _user(name: str) -> Obj:
+def _user(name: str) -> Object:
     return {"apiGroup": GROUP, "kind": "User", "name": name}
 
 
-def _group(name: str) -> Obj:
+def _group(name: str) -> Object:
     return {"apiGroup": GROUP, "kind": "Group", "name": name}
 
 
-def _account(name: str) -> Obj:
+def _account(name: str) -> Object:
     return {"kind": "ServiceAccount", "name": name, "namespace": "kube-system"}
 
 
@@ -285,7 +285,7 @@ _BOUND: Final = {
 }
 
 
-def cluster_roles(accounts: Mapping[str, Sequence[Mapping[str, Any]]]) -> list[Obj]:
+def cluster_roles(accounts: Mapping[str, Sequence[Mapping[str, Any]]]) -> list[Object]:
     """Every ClusterRole, as it is created.
 
     ``accounts`` are service accounts of kube-system, with rules as API objects have them: each has
@@ -298,7 +298,7 @@ def cluster_roles(accounts: Mapping[str, Sequence[Mapping[str, Any]]]) -> list[O
     return [_cluster_role(name, role) for name, role in roles.items()]
 
 
-def _cluster_role(name: str, role: _Role) -> Obj:
+def _cluster_role(name: str, role: _Role) -> Object:
     obj = _object("ClusterRole", name)
     if role.part_of:
         obj["metadata"]["labels"][_AGGREGATE + role.part_of] = "true"
@@ -308,7 +308,7 @@ def _cluster_role(name: str, role: _Role) -> Obj:
     return obj | {"rules": [rule.to_object() for rule in role.rules]}
 
 
-def cluster_role_bindings(accounts: Iterable[str]) -> list[Obj]:
+def cluster_role_bindings(accounts: Iterable[str]) -> list[Object]:
     """Every ClusterRoleBinding, as it is created; each has the name of its role."""
     bound = _BOUND | {
         f"system:controller:{name}": (_account(name), _user(CONTROLLER_MANAGER))
@@ -325,7 +325,7 @@ def cluster_role_bindings(accounts: Iterable[str]) -> list[Obj]:
     ]
 
 
-def roles_of_kube_system() -> list[Obj]:
+def roles_of_kube_system() -> list[Object]:
     """What extension servers are bound to, to learn whom they can trust."""
     role = _object("Role", READER)
     rule = {
@@ -337,7 +337,7 @@ def roles_of_kube_system() -> list[Obj]:
     return [role | {"rules": [rule]}]
 
 
-def bindings_of_kube_system() -> list[Obj]:
+def bindings_of_kube_system() -> list[Object]:
     """Who has these roles from the start."""
     binding = _object("RoleBinding", f"system::{READER}")
     subjects = [_user(CONTROLLER_MANAGER), _user(SCHEDULER)]
@@ -345,7 +345,7 @@ def bindings_of_kube_system() -> list[Obj]:
     return [binding | {"roleRef": role, "subjects": subjects}]
 
 
-def mended(obj: Obj, default: Obj) -> Obj | None:
+def mended(obj: Object, default: Object) -> Object | None:
     """An object with what its default has and it lacks; None if there is nothing to do."""
     if dig(obj, "metadata", "annotations", AUTOUPDATE) != "true" or "aggregationRule" in default:
         return None
@@ -359,7 +359,7 @@ def mended(obj: Obj, default: Obj) -> Obj | None:
     return {**obj, "rules": [*items(obj, "rules"), *(rule.to_object() for rule in lacking)]}
 
 
-def _object(kind: str, name: str) -> Obj:
+def _object(kind: str, name: str) -> Object:
     metadata = {
         "name": name,
         "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"},

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 GROUP: Final = "system:nodes"
 PREFIX: Final = "system:node:"
@@ -43,7 +43,7 @@ class NodePods:
         self._needs: dict[str, dict[tuple[str, str], frozenset[tuple[str, str]]]] = {}
         self._nodes: dict[tuple[str, str], str] = {}
 
-    def put(self, pod: Obj) -> None:
+    def put(self, pod: Object) -> None:
         """Add or replace a pod."""
         node = str(dig(pod, "spec", "nodeName") or "")
         key = (namespace_of(pod), name_of(pod))
@@ -94,7 +94,7 @@ def foreign(node: str, attributes: Attributes, pods: NodePods) -> str:
     return f"node {what} pods with spec.nodeName set to itself"
 
 
-def foreign_creation(node: str, obj: Obj) -> str:
+def foreign_creation(node: str, obj: Object) -> str:
     """Why a kubelet may not create a Node or a pod, "" if it may."""
     name = name_of(obj)
     if obj["kind"] == "Node":
@@ -151,7 +151,7 @@ def _unrelated(node: str, attributes: Attributes, pods: NodePods) -> str:
     return f"no relationship found between node '{node}' and this object"
 
 
-def _needed_by(pod: Obj) -> Iterator[tuple[str, str]]:
+def _needed_by(pod: Object) -> Iterator[tuple[str, str]]:
     """What a kubelet reads to run a pod: (resource, name), the pod included."""
     spec = pod.get("spec") or {}
     yield "pods", name_of(pod)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
     from podwire.agents.apiserver.rbac.core.rules import Rule
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 GROUP: Final = "rbac.authorization.k8s.io"
 ACCOUNT_PREFIX: Final = "system:serviceaccount:"
@@ -50,7 +50,7 @@ class Binding(NamedTuple):
     subjects: tuple[Subject, ...]
 
     @classmethod
-    def of(cls, obj: Obj) -> Binding:
+    def of(cls, obj: Object) -> Binding:
         """The binding of an API object."""
         namespace = namespace_of(obj)
         kind, name = (str(dig(obj, "roleRef", key) or "") for key in ("kind", "name"))
@@ -72,7 +72,7 @@ class Binding(NamedTuple):
         return f'RBAC: allowed by {kind} "{name}" of {role} to {subject}'
 
 
-def _subject(obj: Obj, namespace: str) -> Subject | None:
+def _subject(obj: Object, namespace: str) -> Subject | None:
     kind, name = str(obj.get("kind")), str(obj.get("name") or "")
     if kind in ("User", "Group"):
         return Subject(kind == "Group", name, f'{kind} "{name}"')
@@ -99,7 +99,7 @@ class Policy:
         # keeps in their order.
         self._bound: dict[tuple[str, bool, str], dict[str, None]] = {}
 
-    def put_role(self, obj: Obj) -> None:
+    def put_role(self, obj: Object) -> None:
         """Add or replace a Role or ClusterRole."""
         self._rules[_reference(namespace_of(obj), name_of(obj))] = rules_of(obj)
 
@@ -107,7 +107,7 @@ class Policy:
         """Remove a Role, or a ClusterRole for the namespace ""."""
         self._rules.pop(_reference(namespace, name), None)
 
-    def put_binding(self, obj: Obj) -> None:
+    def put_binding(self, obj: Object) -> None:
         """Add or replace a RoleBinding or ClusterRoleBinding."""
         binding = Binding.of(obj)
         self.drop_binding(binding.namespace, binding.name)

@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.rbac.core.policy import Decision, Policy
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
     Decide = Callable[[UserInfo, Attributes], Decision]
 
 _GROUP: Final = "authorization.k8s.io"
 
 
-def may_i(obj: Obj, user: UserInfo, decide: Decide) -> Obj:
+def may_i(obj: Object, user: UserInfo, decide: Decide) -> Object:
     """The status of a SelfSubjectAccessReview; StatusError 422."""
     return _status(obj, user, decide, [])
 
 
-def may_she(obj: Obj, decide: Decide) -> Obj:
+def may_she(obj: Object, decide: Decide) -> Object:
     """The status of a SubjectAccessReview or a LocalSubjectAccessReview; StatusError 400, 422."""
     spec = obj.get("spec") or {}
     found = []
@@ -52,7 +52,7 @@ def may_she(obj: Obj, decide: Decide) -> Obj:
     return _status(obj, user, decide, found)
 
 
-def _status(obj: Obj, user: UserInfo, decide: Decide, found: list[FieldError]) -> Obj:
+def _status(obj: Object, user: UserInfo, decide: Decide, found: list[FieldError]) -> Object:
     spec = obj.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
     if resource is None and path is None:
@@ -64,13 +64,13 @@ def _status(obj: Obj, user: UserInfo, decide: Decide, found: list[FieldError]) -
     if found:
         raise errors.invalid(obj["kind"], _GROUP, "", found)
     decision = decide(user, _attributes(resource, path or {}))
-    status: Obj = {"allowed": decision.allowed}
+    status: Object = {"allowed": decision.allowed}
     if decision.reason:
         status["reason"] = decision.reason
     return status
 
 
-def _attributes(resource: Obj | None, path: Obj) -> Attributes:
+def _attributes(resource: Object | None, path: Object) -> Attributes:
     if resource is None:
         return Attributes(_text(path, "verb"), path=_text(path, "path") or "/")
     selector = resource.get("fieldSelector") or {}
@@ -90,11 +90,11 @@ def _attributes(resource: Obj | None, path: Obj) -> Attributes:
     )
 
 
-def _text(obj: Obj, key: str) -> str:
+def _text(obj: Object, key: str) -> str:
     return str(obj.get(key) or "")
 
 
-def what_may_i(obj: Obj, user: UserInfo, policy: Policy, *, is_node: bool) -> Obj:
+def what_may_i(obj: Object, user: UserInfo, policy: Policy, *, is_node: bool) -> Object:
     """The status of a SelfSubjectRulesReview; StatusError 400."""
     namespace = dig(obj, "spec", "namespace")
     if not namespace:
@@ -107,7 +107,7 @@ def what_may_i(obj: Obj, user: UserInfo, policy: Policy, *, is_node: bool) -> Ob
     problems = [absent] if absent else []
     if is_node:
         problems.insert(0, "node authorizer does not support user rule resolution")
-    status: Obj = {"resourceRules": resources, "nonResourceRules": paths, "incomplete": is_node}
+    status: Object = {"resourceRules": resources, "nonResourceRules": paths, "incomplete": is_node}
     if problems:
         joined = ", ".join(problems)
         status["evaluationError"] = joined if len(problems) == 1 else f"[{joined}]"

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.agents.apiserver.rbac.core.attributes import Attributes
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 ALL: Final = "*"
 
@@ -30,11 +30,11 @@ class Rule(NamedTuple):
     urls: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, obj: Obj) -> Rule:
+    def of(cls, obj: Object) -> Rule:
         """The rule of an API object."""
         return cls(*(tuple(map(str, items(obj, field))) for field in _FIELDS))
 
-    def to_object(self) -> Obj:
+    def to_object(self) -> Object:
         """The same as an API object; empty lists are left out."""
         return {field: list(each) for field, each in zip(_FIELDS, self, strict=True) if each}
 
@@ -92,7 +92,7 @@ def quoted(texts: Iterable[str]) -> str:
     return f"[{' '.join(map(quote, texts))}]"
 
 
-def rules_of(role: Obj) -> tuple[Rule, ...]:
+def rules_of(role: Object) -> tuple[Rule, ...]:
     """The rules of a Role or ClusterRole."""
     return tuple(Rule.of(each) for each in items(role, "rules") if isinstance(each, dict))
 

@@ -20,13 +20,15 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.config import UserInfo
     from podwire.agents.apiserver.rbac.core.policy import Policy
     from podwire.agents.apiserver.rbac.core.rules import Rule
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Changes that only help the garbage collector grant nothing.
 _FOR_COLLECTION: Final = ("ownerReferences", "finalizers", "managedFields", "resourceVersion")
 
 
-def check_write(policy: Policy, user: UserInfo, plural: str, new: Obj, old: Obj | None) -> None:
+def check_write(
+    policy: Policy, user: UserInfo, plural: str, new: Object, old: Object | None
+) -> None:
     """Raise StatusError 403 if ``new`` grants more than the user has; 404 for an unknown role."""
     if MASTERS in user.groups or (old is not None and _meant(new) == _meant(old)):
         return
@@ -36,12 +38,14 @@ def check_write(policy: Policy, user: UserInfo, plural: str, new: Obj, old: Obj 
         _check_binding(policy, user, plural, new)
 
 
-def _meant(obj: Obj) -> Obj:
+def _meant(obj: Object) -> Object:
     metadata = {k: v for k, v in obj["metadata"].items() if k not in _FOR_COLLECTION}
     return {**obj, "metadata": metadata}
 
 
-def _check_role(policy: Policy, user: UserInfo, plural: str, new: Obj, old: Obj | None) -> None:
+def _check_role(
+    policy: Policy, user: UserInfo, plural: str, new: Object, old: Object | None
+) -> None:
     # A request to create has no name in its path, so that resourceNames do not allow it.
     name = "" if old is None else name_of(old)
     attributes = Attributes("escalate", GROUP, plural, name=name, namespace=namespace_of(new))
@@ -55,7 +59,7 @@ def _check_role(policy: Policy, user: UserInfo, plural: str, new: Obj, old: Obj 
             raise errors.forbidden(plural, GROUP, name_of(new), why)
 
 
-def _check_binding(policy: Policy, user: UserInfo, plural: str, new: Obj) -> None:
+def _check_binding(policy: Policy, user: UserInfo, plural: str, new: Object) -> None:
     binding = Binding.of(new)
     role = binding.role
     if role.kind not in ("Role", "ClusterRole"):
@@ -71,7 +75,7 @@ def _check_binding(policy: Policy, user: UserInfo, plural: str, new: Obj) -> Non
 
 
 def _reject_escalation(
-    policy: Policy, user: UserInfo, plural: str, new: Obj, rules: Iterable[Rule]
+    policy: Policy, user: UserInfo, plural: str, new: Object, rules: Iterable[Rule]
 ) -> None:
     held, absent = policy.rules_of_user(user, namespace_of(new))
     if lacking := missing(held, rules):

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.agents.calico.resources.kinds import Resource
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 POLICY_PREFIX: Final = "knp.default."
 NAMESPACE_PREFIX, ACCOUNT_PREFIX = "kns.", "ksa."
@@ -22,8 +23,6 @@ NAMESPACE_LABEL: Final = "projectcalico.org/namespace"
 ACCOUNT_LABEL: Final = "projectcalico.org/serviceaccount"
 NAME_LABEL: Final = "projectcalico.org/name"
 _LABELS_OF_NAMESPACES, _LABELS_OF_ACCOUNTS = "pcns.", "pcsa."
-
-Object = dict[str, Any]
 
 
 def namespace_profile(namespace: Object) -> Resource:

@@ -31,8 +31,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.store.datastore import KVPair
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 PREFIXES = tuple(
     resource_prefix(kind) for kind in ("Profile", "NetworkPolicy", "WorkloadEndpoint", "Node")

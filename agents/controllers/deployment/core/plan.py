@@ -21,11 +21,10 @@ from podwire.agents.controllers.shared.core.actions import Action, Create, Delet
 from podwire.agents.controllers.shared.core.numbers import replicas_of
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.agents.controllers.shared.core.template import HASH_LABEL, normal, template_hashes
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     is_deleting,
-    name_of,
-    namespace_of,
     object_reference,
     owner_reference,
     parse_time,
@@ -37,8 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from podwire.emulator.base.eras import HashStyle
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 REVISION = "deployment.kubernetes.io/revision"
 REVISION_HISTORY = "deployment.kubernetes.io/revision-history"

@@ -11,13 +11,15 @@ from podwire.agents.controllers.deployment.core.rollout import fenceposts
 from podwire.agents.controllers.shared.core.actions import Patch, Plan, replacing
 from podwire.agents.controllers.shared.core.numbers import replicas_of
 from podwire.agents.controllers.shared.core.pods import condition_of
-from podwire.emulator.kube.client.meta import format_time, name_of, namespace_of, parse_time
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import format_time, parse_time
 from podwire.emulator.kube.client.resource import DEPLOYMENTS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
+
     Conditions = dict[str, Object]
 
 # progressDeadlineSeconds at its maximum means: no deadline.

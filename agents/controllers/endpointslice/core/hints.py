@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.base.errors import UsageError
@@ -21,7 +21,7 @@ from podwire.emulator.kube.client.resource import SERVICES
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 ZONE: Final = "topology.kubernetes.io/zone"
 ENABLED, DISABLED = "TopologyAwareHintsEnabled", "TopologyAwareHintsDisabled"

@@ -7,7 +7,7 @@ Source: k8s.io/endpointslice/reconciler.go.  Slices are kept apart by the ports 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.endpointslice.core import hints
 from podwire.agents.controllers.shared.core.actions import (
@@ -31,21 +31,15 @@ from podwire.agents.controllers.shared.core.backends import (
     wants_zone_shares,
 )
 from podwire.emulator.kube.apimachinery.names import generate_name
-from podwire.emulator.kube.client.meta import (
-    is_deleting,
-    labels_of,
-    name_of,
-    namespace_of,
-    owner_reference,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, labels_of, owner_reference, uid_of
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, SERVICES
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Iterable, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Endpoints in one slice; upstream's --max-endpoints-per-slice.
 MAX_ENDPOINTS = 100

@@ -10,7 +10,7 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # --horizontal-pod-autoscaler-tolerance, --horizontal-pod-autoscaler-downscale-stabilization
 TOLERANCE: Final = 0.1

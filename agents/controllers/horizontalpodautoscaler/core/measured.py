@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import condition_of, phase_of
 from podwire.emulator.base.go_duration import parse_duration_s
+from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.quantity import parse
-from podwire.emulator.kube.client.meta import is_deleting, name_of, parse_time
+from podwire.emulator.kube.client.meta import is_deleting, parse_time
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # A young pod's processor use counts only once it is ready (--horizontal-pod-autoscaler-…:
 # cpu-initialization-period, initial-readiness-delay).

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.horizontalpodautoscaler.core.behavior import (
     History,
@@ -18,13 +18,14 @@ from podwire.agents.controllers.horizontalpodautoscaler.core.measured import (
     samples_of,
     wish_for,
 )
+from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.apimachinery.quantity import parse
-from podwire.emulator.kube.client.meta import format_time, namespace_of
+from podwire.emulator.kube.client.meta import format_time
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _GOT_SCALE: Final = "the HPA controller was able to get the target's current scale"
 # Metrics of other programs, which their adapters would serve.

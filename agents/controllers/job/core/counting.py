@@ -16,7 +16,7 @@ from podwire.emulator.kube.client.meta import annotations_of, is_deleting, parse
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 FAILURES: Final = "batch.kubernetes.io/job-index-failure-count"

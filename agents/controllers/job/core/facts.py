@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.job.core.counting import (
     Tally,
@@ -21,7 +21,7 @@ from podwire.emulator.kube.client.meta import controller_of, format_time, is_del
 if TYPE_CHECKING:
     from collections.abc import Container, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Facts:

@@ -23,7 +23,7 @@ from podwire.emulator.kube.client.meta import format_time, is_deleting, parse_ti
 if TYPE_CHECKING:
     from collections.abc import Container, Mapping, Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class Event(NamedTuple):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.job.core.counting import (
     FINALIZER,
@@ -17,15 +17,15 @@ from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import deletion_order, is_finished, phase_of
 from podwire.agents.controllers.shared.core.template import pod_from_template
 from podwire.emulator.kube.apimachinery.names import MAX_GENERATED_BASE
-from podwire.emulator.kube.client.meta import name_of, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.meta import uid_of
 from podwire.emulator.kube.client.resource import JOBS
 
 if TYPE_CHECKING:
     import random
 
     from podwire.agents.controllers.job.core.facts import Facts
-
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Wait after the first failure, doubled by each further one (upstream's DefaultJobPodFailureBackOff
 # and MaxJobPodFailureBackOff).

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.job.core.indexes import parse_indexes
-from podwire.emulator.kube.client.meta import name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import PatchKind
-
-    Object = dict[str, Any]
 
 
 class Create(NamedTuple):

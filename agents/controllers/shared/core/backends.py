@@ -9,12 +9,13 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished, is_ready
-from podwire.emulator.kube.client.meta import is_deleting, name_of, namespace_of, uid_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import is_deleting, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _place = attrgetter("place")
 HEADLESS_LABEL = "service.kubernetes.io/headless"

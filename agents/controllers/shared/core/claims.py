@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Patch
 from podwire.emulator.kube.apimachinery.labels import Selector, SelectorError, from_label_selector
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     controller_of,
     is_deleting,
     labels_of,
-    name_of,
-    namespace_of,
     owner_reference,
     uid_of,
 )
@@ -22,10 +21,9 @@ from podwire.emulator.kube.client.meta import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.store import Lister
-
-    Object = dict[str, Any]
 
 # An informer's index of dependents: ``informer.add_index(OWNER_INDEX, by_controller)``.
 OWNER_INDEX = "controller"

@@ -8,12 +8,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.controllers.shared.core.actions import Patch
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
     annotations_of,
     format_time,
     is_deleting,
-    name_of,
-    namespace_of,
     parse_time,
     uid_of,
 )
@@ -22,7 +21,7 @@ from podwire.emulator.kube.client.resource import PODS
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # An informer's index of pods: ``informer.add_index(NODE_INDEX, by_node)``.
 NODE_INDEX = "node"

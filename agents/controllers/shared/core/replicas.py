@@ -20,7 +20,7 @@ from podwire.emulator.kube.client.meta import format_time, labels_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Pods created or deleted in one pass; the rest follow in the next.  Upstream BurstReplicas.
 BURST_REPLICAS = 500

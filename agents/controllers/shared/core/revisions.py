@@ -3,25 +3,18 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.actions import Action, Create, Delete, Patch
-from podwire.emulator.kube.client.meta import (
-    annotations_of,
-    labels_of,
-    name_of,
-    namespace_of,
-    owner_reference,
-    uid_of,
-)
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of, labels_of, owner_reference, uid_of
 from podwire.emulator.kube.client.resource import CONTROLLERREVISIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 REVISION_HASH = "controller-revision-hash"
 

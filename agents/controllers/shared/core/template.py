@@ -11,16 +11,16 @@ from podwire.emulator.kube.apimachinery.names import (
     NAME_ALPHABET,
     generate_name,
 )
-from podwire.emulator.kube.client.meta import name_of, namespace_of, owner_reference
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import owner_reference
 
 if TYPE_CHECKING:
     import random
     from collections.abc import Mapping
 
     from podwire.emulator.base.eras import HashStyle
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
-
-    Object = dict[str, Any]
 
 HASH_LABEL = "pod-template-hash"
 

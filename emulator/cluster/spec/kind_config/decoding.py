@@ -15,7 +15,7 @@ from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.cluster.spec.fields import type_name
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 API_VERSION: Final = "kind.x-k8s.io/v1alpha4"
 HEADER: Final = {"apiVersion": API_VERSION, "kind": "Cluster"}

@@ -7,7 +7,7 @@ then the node's.  Source: kind pkg/internal/patch; the kubelet's validation of `
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yamltext import load_yaml
@@ -17,7 +17,7 @@ from podwire.emulator.cluster.spec.node_labels import read_labels, read_taints
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _KUBEADM_VERSIONS: Final = ("kubeadm.k8s.io/v1beta3", "kubeadm.k8s.io/v1beta4")
 # The documents that kind generates, and their versions.

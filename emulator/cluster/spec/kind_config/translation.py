@@ -5,7 +5,7 @@ Every field of the configuration has its effect, or is listed as unsupported, or
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import yaml
 
@@ -26,7 +26,8 @@ from podwire.emulator.net.addr import Prefix, format_ip
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
+
     # (address, "tcp" or "udp") → a free port of this machine.
     FreePort = Callable[[str, str], int]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import tomllib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.kind_config.decoding import default_node
@@ -17,7 +17,7 @@ from podwire.emulator.net.addr import address_or_none, prefix_or_none
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 DEFAULT_NAME: Final = "kind"
 CONTROL_PLANE: Final = "control-plane"

@@ -28,7 +28,7 @@ from podwire.emulator.kube.apimachinery.schema.rules import RULES, children, has
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Characters of a message that an expression makes (MaxEvaluatedMessageExpressionSizeBytes).
 MAX_MESSAGE: Final = 5 * 1024
@@ -47,7 +47,7 @@ _ENVELOPE: Final = {
 }
 
 
-def type_of(schema: Obj, *, is_root: bool = False) -> Type:
+def type_of(schema: Object, *, is_root: bool = False) -> Type:
     """The type of values of a schema."""
     if schema.get("x-kubernetes-int-or-string"):
         return DYN
@@ -69,7 +69,7 @@ def type_of(schema: Obj, *, is_root: bool = False) -> Type:
     return Type(_SCALARS.get(str(schema.get("type")), "dyn"))
 
 
-def converted(value: Any, schema: Obj) -> Any:
+def converted(value: Any, schema: Object) -> Any:
     """A value as rules see it: texts of some formats are times, numbers are no integers."""
     if isinstance(value, list):
         inner = schema.get("items") or {}
@@ -93,7 +93,7 @@ class _Rule(NamedTuple):
 
     program: Program
     message: Program | None
-    section: Obj
+    section: Object
 
     @property
     def is_transition(self) -> bool:
@@ -106,7 +106,7 @@ class _Rule(NamedTuple):
         return str(self.section.get("message") or self.section.get("rule") or "").strip()
 
 
-def compile_rule(section: Obj, itself: Type) -> _Rule:
+def compile_rule(section: Object, itself: Type) -> _Rule:
     """ExpressionError, or ValueError for one of the wrong type."""
     old = Type("optional_type", (itself,)) if section.get("optionalOldSelf") else itself
     names = {"self": itself, "oldSelf": old}
@@ -127,14 +127,14 @@ def compile_rule(section: Obj, itself: Type) -> _Rule:
 class SchemaRules:
     """The rules of one version of a custom resource, compiled when first needed."""
 
-    def __init__(self, schema: Obj) -> None:
+    def __init__(self, schema: Object) -> None:
         self._schema = schema
 
     @functools.cached_property
     def _root(self) -> _Part:
         return _Part(self._schema, is_root=True)
 
-    def validate(self, value: Obj, old: Obj | None, *, transitions: bool) -> list[FieldError]:
+    def validate(self, value: Object, old: Object | None, *, transitions: bool) -> list[FieldError]:
         """What rules say of an object: those that compare it with the old one, or all others."""
         out: list[FieldError] = []
         try:
@@ -148,7 +148,7 @@ class SchemaRules:
         return out
 
 
-def _usable(section: Obj, itself: Type) -> _Rule | None:
+def _usable(section: Object, itself: Type) -> _Rule | None:
     """A compiled rule; None for one that is refused today but was stored by an earlier release."""
     try:
         return compile_rule(section, itself)
@@ -159,7 +159,7 @@ def _usable(section: Obj, itself: Type) -> _Rule | None:
 class _Part:
     """A part of a schema that has rules, itself or below."""
 
-    def __init__(self, schema: Obj, *, is_root: bool = False) -> None:
+    def __init__(self, schema: Object, *, is_root: bool = False) -> None:
         self.schema = schema
         itself = type_of(schema, is_root=is_root) if schema.get(RULES) else DYN
         self.rules = [rule for each in items(schema, RULES) if (rule := _usable(each, itself))]
@@ -248,7 +248,7 @@ class _Part:
         out.append(_error(str(section.get("reason") or ""), where, kind, text))
 
 
-def _message(rule: _Rule, names: Obj, budget: Budget) -> str:
+def _message(rule: _Rule, names: Object, budget: Budget) -> str:
     """The text of the rule's expression for it, "" without a usable one."""
     if rule.message is None:
         return ""
@@ -270,7 +270,9 @@ def _error(reason: str, where: str, kind: str, text: str) -> FieldError:
     return fe.invalid(where, kind, text)
 
 
-def problems(schema: Obj, path: str, *, is_root: bool = True, within: str = "") -> list[FieldError]:
+def problems(
+    schema: Object, path: str, *, is_root: bool = True, within: str = ""
+) -> list[FieldError]:
     """What is wrong with a definition's rules; ``within`` is a list whose members have no keys."""
     out: list[FieldError] = []
     for i, section in enumerate(items(schema, RULES)):
@@ -284,7 +286,7 @@ def problems(schema: Obj, path: str, *, is_root: bool = True, within: str = "") 
     return out
 
 
-def _wrong_texts(section: Obj, where: str) -> list[FieldError]:
+def _wrong_texts(section: Object, where: str) -> list[FieldError]:
     rule, message = str(section.get("rule") or "").strip(), section.get("message")
     out: list[FieldError] = []
     if not rule:
@@ -304,7 +306,7 @@ def _wrong_texts(section: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _wrong_rule(section: Obj, itself: Type, where: str, within: str) -> list[FieldError]:
+def _wrong_rule(section: Object, itself: Type, where: str, within: str) -> list[FieldError]:
     shown = fe.Text(_in_go(section))
     try:
         rule = compile_rule(section, itself)
@@ -322,7 +324,7 @@ def _wrong_rule(section: Obj, itself: Type, where: str, within: str) -> list[Fie
     return []
 
 
-def _in_go(section: Obj) -> str:
+def _in_go(section: Object) -> str:
     """``%#v`` of the rule."""
     from podwire.emulator.kube.apimachinery.gotext import quote
 

@@ -11,7 +11,7 @@ from podwire.emulator.kube.apimachinery.fielderrors import ErrorKind
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.cel.schemas import SchemaRules
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Strategy
 
 # Objects with such errors skip the rules, which may assume that the schema is satisfied.
@@ -24,7 +24,7 @@ _NOT_CHECKED: Final = (
 )
 
 
-def with_rules(strategy: Strategy, schema: Obj) -> Strategy:
+def with_rules(strategy: Strategy, schema: Object) -> Strategy:
     """The strategy of a custom resource whose schema has rules."""
 
     @functools.cache
@@ -34,7 +34,7 @@ def with_rules(strategy: Strategy, schema: Obj) -> Strategy:
 
         return SchemaRules(schema)
 
-    def validate(obj: Obj) -> list[FieldError]:
+    def validate(obj: Object) -> list[FieldError]:
         found = strategy.validate(obj)
         if any(each.kind in _BLOCKING or "must be of type" in each.detail for each in found):
             return [*found, fe.invalid("<nil>", None, _NOT_CHECKED)]

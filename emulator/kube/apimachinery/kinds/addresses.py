@@ -26,7 +26,7 @@ from podwire.emulator.net.addr import (
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _LEADING_ZEROS: Final = r"(?<![0-9a-fA-F])0+(?=[0-9a-fA-F])"
 # The length of the prefix that maps IPv4 into IPv6.
@@ -77,7 +77,7 @@ def unambiguous(text: str) -> str:
     )
 
 
-def disambiguate(holder: Obj, *keys: str) -> None:
+def disambiguate(holder: Object, *keys: str) -> None:
     """Apply ``unambiguous`` in place to fields that have a text or a list of texts."""
     for key in keys:
         if value := holder.get(key):

@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.resources import Immutable
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def _printed(selector: Any) -> fe.Text:
@@ -22,7 +22,7 @@ def _printed(selector: Any) -> fe.Text:
 IMMUTABLE_SELECTOR: Final = Immutable("spec.selector", _printed)
 
 
-def validate_label_selector(selector: Obj, field: str) -> list[FieldError]:
+def validate_label_selector(selector: Object, field: str) -> list[FieldError]:
     """A ``LabelSelector``."""
     out = check_labels(selector.get("matchLabels"), f"{field}.matchLabels")
     for i, term in enumerate(items(selector, "matchExpressions")):
@@ -33,7 +33,7 @@ def validate_label_selector(selector: Obj, field: str) -> list[FieldError]:
     return out
 
 
-def validate_requirement(term: Obj, where: str, *, compares: bool = False) -> list[FieldError]:
+def validate_requirement(term: Object, where: str, *, compares: bool = False) -> list[FieldError]:
     """One of ``matchExpressions``; those of node selectors also compare (``Gt``, ``Lt``)."""
     out: list[FieldError] = []
     operator, values = term.get("operator") or "", term.get("values") or []
@@ -54,7 +54,7 @@ def validate_requirement(term: Obj, where: str, *, compares: bool = False) -> li
     return out + fe.checked(f"{where}.key", term.get("key") or "", qualified_name)
 
 
-def validate_own_selector(spec: Obj, kind: str) -> list[FieldError]:
+def validate_own_selector(spec: Object, kind: str) -> list[FieldError]:
     """``spec.selector`` of a workload, which has to select something."""
     selector = spec.get("selector")
     if not isinstance(selector, dict):

@@ -18,7 +18,14 @@ from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 from podwire.emulator.kube.apimachinery.kinds.core.podadmission import admit_pod_with_secret
 from podwire.emulator.kube.apimachinery.kinds.networking.ingress import KIND as INGRESS
 from podwire.emulator.kube.apimachinery.kinds.networking.networkpolicy import KIND as NETWORK_POLICY
-from podwire.emulator.kube.apimachinery.objects import Obj, copy_json, dig, items, set_default, sub
+from podwire.emulator.kube.apimachinery.objects import (
+    Object,
+    copy_json,
+    dig,
+    items,
+    set_default,
+    sub,
+)
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 
 if TYPE_CHECKING:
@@ -64,7 +71,7 @@ def _in_version(kind: ResourceType, group: str, version: str) -> ResourceType:
     )
 
 
-def _set_defaults(kind: ResourceType, obj: Obj) -> None:
+def _set_defaults(kind: ResourceType, obj: Object) -> None:
     """What has no selector or labels takes those of its template."""
     labels = dig(obj, "spec", "template", "metadata", "labels")
     if labels:
@@ -76,8 +83,8 @@ def _set_defaults(kind: ResourceType, obj: Obj) -> None:
 # -- Ingress, whose fields had other names --------------------------------------------------------
 
 
-def _ingress_to_storage(obj: Obj) -> Obj:
-    out: Obj = copy_json(obj)
+def _ingress_to_storage(obj: Object) -> Object:
+    out: Object = copy_json(obj)
     out["apiVersion"] = INGRESS.group_version
     spec = sub(out, "spec")
     if "backend" in spec:
@@ -89,8 +96,8 @@ def _ingress_to_storage(obj: Obj) -> Obj:
     return out
 
 
-def _ingress_from_storage(obj: Obj) -> Obj:
-    out: Obj = copy_json(obj)
+def _ingress_from_storage(obj: Object) -> Object:
+    out: Object = copy_json(obj)
     out["apiVersion"] = "extensions/v1beta1"
     spec = sub(out, "spec")
     if "defaultBackend" in spec:
@@ -101,17 +108,17 @@ def _ingress_from_storage(obj: Obj) -> Obj:
     return out
 
 
-def _paths(spec: Obj) -> list[Obj]:
+def _paths(spec: Object) -> list[Object]:
     return [path for rule in items(spec, "rules") for path in items(rule, "http", "paths")]
 
 
-def _new_backend(old: Obj) -> Obj:
+def _new_backend(old: Object) -> Object:
     port = old.get("servicePort")
     field = "number" if isinstance(port, int) else "name"
     return {"service": {"name": old.get("serviceName"), "port": {field: port}}}
 
 
-def _old_backend(new: Obj) -> Obj:
+def _old_backend(new: Object) -> Object:
     port = dig(new, "service", "port") or {}
     return {
         "serviceName": dig(new, "service", "name"),
@@ -136,7 +143,7 @@ _OLD_INGRESS: Final = INGRESS._replace(
 # -- pods, whose uids are in docker's names for their containers ----------------------------------
 
 
-def _prepare_pod(pod: Obj) -> None:
+def _prepare_pod(pod: Object) -> None:
     meta = pod["metadata"]
     meta["uid"] = time_uid(meta["uid"], meta["creationTimestamp"])
     POD.strategy.prepare_for_create(pod)

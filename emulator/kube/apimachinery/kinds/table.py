@@ -7,24 +7,24 @@ A kind is a file with a record at its end, ``batch/alarm.py`` for example::
     from podwire.emulator.kube.apimachinery import fielderrors as fe
     from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj, dig, name_of, set_default, sub
+    from podwire.emulator.kube.apimachinery.objects import Object, dig, name_of, set_default, sub
     from podwire.emulator.kube.apimachinery.resources import (
         STATUS, Immutable, ResourceType, Strategy,
     )
 
 
-    def _set_defaults(obj: Obj) -> None:
+    def _set_defaults(obj: Object) -> None:
         set_default(sub(obj, "spec"), "volume", 5)
 
 
-    def _validate(obj: Obj) -> list[FieldError]:
+    def _validate(obj: Object) -> list[FieldError]:
         volume = dig(obj, "spec", "volume")
         if volume in range(11):
             return []
         return [fe.invalid("spec.volume", volume, "must be between 0 and 10")]
 
 
-    def _row(obj: Obj, now: float) -> list[Any]:
+    def _row(obj: Object, now: float) -> list[Any]:
         return [name_of(obj), dig(obj, "spec", "volume"), age_of(obj, now)]
 
 

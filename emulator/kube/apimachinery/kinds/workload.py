@@ -25,7 +25,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, name_of, sub
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 REPLICA_COLUMNS: Final = (
     NAME,
@@ -39,7 +39,7 @@ REPLICA_COLUMNS: Final = (
 )
 
 
-def replica_cells(obj: Obj, now: float) -> list[Any]:
+def replica_cells(obj: Object, now: float) -> list[Any]:
     """The cells of ``REPLICA_COLUMNS`` without the last one."""
     return [
         name_of(obj),
@@ -51,19 +51,19 @@ def replica_cells(obj: Obj, now: float) -> list[Any]:
     ]
 
 
-def set_template_defaults(spec: Obj) -> None:
+def set_template_defaults(spec: Object) -> None:
     """Complete ``template`` of a workload's spec in place."""
     template = sub(spec, "template")
     sub(template, "metadata").setdefault("creationTimestamp", None)
     set_pod_spec_defaults(sub(template, "spec"))
 
 
-def have_no_replicas(obj: Obj) -> None:
+def have_no_replicas(obj: Object) -> None:
     """The first status of what counts its replicas."""
     obj["status"] = {"replicas": 0}
 
 
-def validate_template(spec: Obj) -> list[FieldError]:
+def validate_template(spec: Object) -> list[FieldError]:
     """``template`` of a workload's spec."""
     template = spec.get("template") or {}
     out = check_labels(dig(template, "metadata", "labels"), "spec.template.labels")
@@ -73,7 +73,7 @@ def validate_template(spec: Obj) -> list[FieldError]:
     return out + validate_pod_spec(template.get("spec") or {}, "spec.template.spec")
 
 
-def validate_template_labels(spec: Obj) -> list[FieldError]:
+def validate_template_labels(spec: Object) -> list[FieldError]:
     """The labels of ``template``: a workload that does not find its pods makes ever more."""
     labels = dig(spec, "template", "metadata", "labels")
     try:
@@ -86,7 +86,7 @@ def validate_template_labels(spec: Obj) -> list[FieldError]:
     return [fe.invalid("spec.template.metadata.labels", fe.Text(string_map(labels)), text)]
 
 
-def validate_selected_template(spec: Obj, kind: str = "ReplicaSet") -> list[FieldError]:
+def validate_selected_template(spec: Object, kind: str = "ReplicaSet") -> list[FieldError]:
     """A template whose pods run for ever and are found by the workload's selector."""
     out = validate_template_labels(spec) + validate_template(spec)
     policy = dig(spec, "template", "spec", "restartPolicy")
@@ -98,7 +98,7 @@ def validate_selected_template(spec: Obj, kind: str = "ReplicaSet") -> list[Fiel
     return out
 
 
-def validate_not_negative(spec: Obj, *names: str) -> list[FieldError]:
+def validate_not_negative(spec: Object, *names: str) -> list[FieldError]:
     """Numbers of a spec that cannot be below 0."""
     return [
         fe.invalid(f"spec.{name}", spec[name], fe.NEGATIVE)

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.patch.fieldset import KEY_DEFAULTS, Walk
 from podwire.emulator.kube.apimachinery.patch.serverside import Merger
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.shapes import FieldShape, Shapes, TypeShape
 
 _NO_KEY: Final = (
@@ -36,9 +36,9 @@ class ConfigurationError(Exception):
     """An apply configuration that does not fit its object."""
 
 
-def merge(obj: Obj, configuration: Obj, type_name: str, shapes: Shapes) -> Obj:
+def merge(obj: Object, configuration: Object, type_name: str, shapes: Shapes) -> Object:
     """A copy of an object with the fields of a configuration; ConfigurationError."""
-    wanted: Obj = copy_without_nulls(configuration)
+    wanted: Object = copy_without_nulls(configuration)
     shape = shapes.type(type_name)
     reader = _Reader(shapes)
     if shape is not None:
@@ -64,7 +64,7 @@ class _Reader:
         self.problems: list[str] = []
         self.atomics: list[str] = []
 
-    def check_struct(self, value: Obj, shape: TypeShape, path: str) -> None:
+    def check_struct(self, value: Object, shape: TypeShape, path: str) -> None:
         for key, each in value.items():
             field = shape.field(key)
             if field is None:
@@ -116,7 +116,7 @@ class _Reader:
             keys.append(f"{key}={json.dumps(value)}")
         return f"[{','.join(keys)}]"
 
-    def find_atomics(self, value: Obj, shape: TypeShape | None, path: str) -> None:
+    def find_atomics(self, value: Object, shape: TypeShape | None, path: str) -> None:
         for key, each in value.items():
             field = shape.field(key) if shape is not None else None
             self._find_atomic(each, field, f"{path}.{key}")

@@ -12,7 +12,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.shapes import FieldShape, Shapes, TypeShape
 
 Path = tuple[str, ...]
@@ -54,7 +54,7 @@ class Walker:
     def __init__(self, shapes: Shapes) -> None:
         self._shapes = shapes
 
-    def paths(self, obj: Obj, type_name: str) -> PathSet:
+    def paths(self, obj: Object, type_name: str) -> PathSet:
         """Owned path → value, for every leaf of an object."""
         out: PathSet = {}
         shape = self._shapes.type(type_name)
@@ -112,9 +112,9 @@ class Walker:
         return self._shapes.type(field.struct)
 
 
-def encode(paths: PathSet) -> Obj:
+def encode(paths: PathSet) -> Object:
     """``fieldsV1`` of a set."""
-    root: Obj = {}
+    root: Object = {}
     for path in sorted(paths):
         node = root
         for element in path:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery.objects import copy_json, dump_json
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Bytes of JSON that the copies of one patch may add, which can double with each of them
 # (JSONPatchMaxCopyBytes).
@@ -33,7 +33,7 @@ class PatchTestError(PatchError):
     """An operation ``test`` that found another value."""
 
 
-def apply(operations: list[Any], old: Obj) -> Any:
+def apply(operations: list[Any], old: Object) -> Any:
     """The patched value; PatchError."""
     import jsonpatch
 
@@ -70,7 +70,7 @@ def _with_value(operation: Any) -> Any:
     return operation
 
 
-def _prepared(operation: Obj, doc: Any) -> Obj | None:
+def _prepared(operation: Object, doc: Any) -> Object | None:
     """The operation as the library needs it, None if there is nothing to do; PatchError."""
     kind, path = operation["op"], str(operation["path"])
     if not path:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery.objects import dig, dump_json, sub
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.patch.fieldset import PathSet, Walker
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
@@ -22,7 +22,9 @@ ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 KUBECTL: Final = "kubectl"
 
 
-def client_side_fields(resource: ResourceType, live: Obj, have: PathSet, walker: Walker) -> PathSet:
+def client_side_fields(
+    resource: ResourceType, live: Object, have: PathSet, walker: Walker
+) -> PathSet:
     """The fields that client-side apply set last and that nobody has changed since.
 
     ``have`` are all of the object.
@@ -37,7 +39,7 @@ def client_side_fields(resource: ResourceType, live: Obj, have: PathSet, walker:
     return {path: value for path, value in fields.items() if have.get(path) == value}
 
 
-def follow(out: Obj, manifest: Obj) -> None:
+def follow(out: Object, manifest: Object) -> None:
     """Write the manifest of a server-side apply into the annotation, if there is one, in place."""
     if not dig(out, "metadata", "annotations", ANNOTATION):
         return

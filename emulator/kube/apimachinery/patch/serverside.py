@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from podwire.emulator.kube.apimachinery.objects import Obj, copy_json, copy_without_nulls, dig
+from podwire.emulator.kube.apimachinery.objects import Object, copy_json, copy_without_nulls, dig
 from podwire.emulator.kube.apimachinery.patch import fieldset, lastapplied
 from podwire.emulator.kube.apimachinery.patch.fieldset import (
     MEMBER,
@@ -52,7 +52,7 @@ class Entry(NamedTuple):
 Managers = dict[Manager, Entry]
 
 
-def read_managers(obj: Obj) -> Managers:
+def read_managers(obj: Object) -> Managers:
     """The managers of an object."""
     out: Managers = {}
     for raw in dig(obj, "metadata", "managedFields") or []:
@@ -68,15 +68,15 @@ def read_managers(obj: Obj) -> Managers:
     return out
 
 
-def write_managers(obj: Obj, managers: Managers) -> None:
+def write_managers(obj: Object, managers: Managers) -> None:
     """Store the managers that still own something; Apply entries first, then by time and name."""
-    entries: list[Obj] = []
+    entries: list[Object] = []
     order = sorted(managers, key=lambda m: (m.operation != "Apply", managers[m].time, m.name))
     for manager in order:
         fields, time = managers[manager]
         if not fields:
             continue
-        entry: Obj = {
+        entry: Object = {
             "manager": manager.name,
             "operation": manager.operation,
             "apiVersion": manager.api_version,
@@ -94,7 +94,12 @@ def write_managers(obj: Obj, managers: Managers) -> None:
 
 
 def record_update(
-    resource: ResourceType, old: Obj | None, new: Obj, manager: Manager, now: str, shapes: Shapes
+    resource: ResourceType,
+    old: Object | None,
+    new: Object,
+    manager: Manager,
+    now: str,
+    shapes: Shapes,
 ) -> None:
     """Note in ``new`` who changed what against ``old`` (None: who created it)."""
     walker = Walker(shapes)
@@ -117,19 +122,19 @@ def record_update(
 
 def apply(
     resource: ResourceType,
-    live: Obj | None,
-    manifest: Obj,
+    live: Object | None,
+    manifest: Object,
     manager: Manager,
     now: str,
     shapes: Shapes,
     *,
     force: bool,
-) -> Obj:
+) -> Object:
     """The object after a server-side apply.  Raises StatusError 409 for conflicts."""
     walker = Walker(shapes)
     wanted = walker.paths(manifest, resource.schema)
     if live is None:
-        out: Obj = copy_json(manifest)
+        out: Object = copy_json(manifest)
         write_managers(out, {manager: Entry(wanted, now)})
         return out
     have = walker.paths(live, resource.schema)
@@ -199,7 +204,7 @@ class Merger:
         self._walker = walker
         self._shapes = shapes
 
-    def struct(self, live: Obj, manifest: Obj, shape: TypeShape | None) -> Obj:
+    def struct(self, live: Object, manifest: Object, shape: TypeShape | None) -> Object:
         """``live`` with the fields of a manifest; both are of this type."""
         for key, value in manifest.items():
             field = shape.field(key) if shape is not None else None
@@ -266,9 +271,9 @@ def _remove_item(
         return
 
 
-def clean_manifest(manifest: Obj) -> Obj:
+def clean_manifest(manifest: Object) -> Object:
     """A manifest without nulls; StatusError 400 if it brings managedFields of its own."""
     if dig(manifest, "metadata", "managedFields"):
         raise StatusError(400, "BadRequest", "metadata.managedFields must be nil")
-    out: Obj = copy_without_nulls(manifest)
+    out: Object = copy_without_nulls(manifest)
     return out

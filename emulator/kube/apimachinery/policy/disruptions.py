@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.kube.apimachinery import status as errors
 from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
-from podwire.emulator.kube.apimachinery.objects import Obj, dig, items, name_of, sub
+from podwire.emulator.kube.apimachinery.objects import Object, dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.times import rfc3339
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ MAX_DISRUPTED_PODS: Final = 2000
 RETRY_AFTER_S: Final = 10
 
 
-def covers(budget: Obj, pod: Obj) -> bool:
+def covers(budget: Object, pod: Object) -> bool:
     """Whether a budget of the pod's namespace selects it; an empty selector selects all."""
     try:
         selector = from_label_selector(dig(budget, "spec", "selector"))
@@ -32,7 +32,7 @@ def covers(budget: Obj, pod: Obj) -> bool:
     return selector is not None and selector.matches(pod["metadata"].get("labels") or {})
 
 
-def needs_no_budget(pod: Obj) -> bool:
+def needs_no_budget(pod: Object) -> bool:
     """A pod that does not run, or is being deleted, disrupts nothing."""
     phase = dig(pod, "status", "phase")
     return phase in ("Succeeded", "Failed", "Pending") or bool(
@@ -40,7 +40,7 @@ def needs_no_budget(pod: Obj) -> bool:
     )
 
 
-def budget_of(pod: Obj, budgets: Iterable[Obj]) -> Obj | None:
+def budget_of(pod: Object, budgets: Iterable[Object]) -> Object | None:
     """The one budget that covers a pod; StatusError 500 if there are several."""
     found = [budget for budget in budgets if covers(budget, pod)]
     if len(found) > 1:
@@ -52,7 +52,7 @@ def budget_of(pod: Obj, budgets: Iterable[Obj]) -> Obj | None:
     return found[0] if found else None
 
 
-def lets_go_unready(budget: Obj, pod: Obj) -> bool:
+def lets_go_unready(budget: Object, pod: Object) -> bool:
     """Whether a pod may go without being counted, because it is not ready."""
     conditions = items(pod, "status", "conditions")
     if any(c.get("type") == "Ready" and c.get("status") == "True" for c in conditions):
@@ -63,7 +63,7 @@ def lets_go_unready(budget: Obj, pod: Obj) -> bool:
     return 0 < wanted <= (dig(budget, "status", "currentHealthy") or 0)
 
 
-def take(budget: Obj, pod: str, now: float) -> Obj:
+def take(budget: Object, pod: str, now: float) -> Object:
     """The budget with one disruption less, for a pod of this name; StatusError 429 for none left.
 
     ``budget`` is changed in place.
@@ -88,7 +88,7 @@ def take(budget: Obj, pod: str, now: float) -> Obj:
     return budget
 
 
-def note_allowed(status: Obj, now: float, failure: str = "") -> None:
+def note_allowed(status: Object, now: float, failure: str = "") -> None:
     """Bring the condition DisruptionAllowed in line with the numbers, in place."""
     allowed = status.get("disruptionsAllowed") or 0
     reason = "SufficientPods" if allowed > 0 else "InsufficientPods"

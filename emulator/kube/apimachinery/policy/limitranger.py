@@ -11,13 +11,13 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.policy.quota import Amounts
 
 ANNOTATION: Final = "kubernetes.io/limit-ranger"
 
 
-def complete(item: Obj) -> None:
+def complete(item: Object) -> None:
     """The defaults of one entry of ``spec.limits``, in place (SetDefaults_LimitRangeItem)."""
     if item.get("type") != "Container":
         return
@@ -28,7 +28,7 @@ def complete(item: Obj) -> None:
             item[key] = amounts
 
 
-def fill_in(pod: Obj, limit_range: Obj) -> None:
+def fill_in(pod: Object, limit_range: Object) -> None:
     """Give containers the requests and limits they lack, in place, and note it."""
     default: Amounts = {}
     request: Amounts = {}
@@ -51,7 +51,7 @@ def fill_in(pod: Obj, limit_range: Obj) -> None:
         sub(sub(pod, "metadata"), "annotations")[ANNOTATION] = text
 
 
-def refusal(group_resource: str, obj: Obj, limit_ranges: Iterable[Obj]) -> str:
+def refusal(group_resource: str, obj: Object, limit_ranges: Iterable[Object]) -> str:
     """Why an object is out of bounds, "" if it is not."""
     found: list[str] = []
     for limit_range in sorted(limit_ranges, key=name_of):
@@ -60,7 +60,7 @@ def refusal(group_resource: str, obj: Obj, limit_ranges: Iterable[Obj]) -> str:
     return found[0] if len(found) == 1 else f"[{', '.join(found)}]" if found else ""
 
 
-def _out_of_bounds(group_resource: str, obj: Obj, item: Obj) -> list[str]:
+def _out_of_bounds(group_resource: str, obj: Object, item: Object) -> list[str]:
     kind, spec = item.get("type"), obj.get("spec") or {}
     if group_resource == "persistentvolumeclaims" and kind == "PersistentVolumeClaim":
         asked = dig(spec, "resources", "requests") or {}
@@ -86,7 +86,7 @@ def _out_of_bounds(group_resource: str, obj: Obj, item: Obj) -> list[str]:
     return out
 
 
-def _too_little(item: Obj, requests: Amounts, limits: Amounts) -> list[str]:
+def _too_little(item: Object, requests: Amounts, limits: Amounts) -> list[str]:
     out = []
     for name, bound in sorted((item.get("min") or {}).items()):
         text = f"minimum {name} usage per {item['type']} is {bound}"
@@ -99,7 +99,7 @@ def _too_little(item: Obj, requests: Amounts, limits: Amounts) -> list[str]:
     return out
 
 
-def _too_much(item: Obj, requests: Amounts, limits: Amounts, word: str) -> list[str]:
+def _too_much(item: Object, requests: Amounts, limits: Amounts, word: str) -> list[str]:
     out = []
     for name, bound in sorted((item.get("max") or {}).items()):
         text = f"maximum {name} usage per {item['type']} is {bound}"
@@ -112,7 +112,7 @@ def _too_much(item: Obj, requests: Amounts, limits: Amounts, word: str) -> list[
     return out
 
 
-def _too_far_apart(item: Obj, requests: Amounts, limits: Amounts) -> list[str]:
+def _too_far_apart(item: Object, requests: Amounts, limits: Amounts) -> list[str]:
     out = []
     for name, bound in sorted((item.get("maxLimitRequestRatio") or {}).items()):
         text = f"{name} max limit to request ratio per {item['type']} is {bound}"

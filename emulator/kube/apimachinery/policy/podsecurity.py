@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 LEVELS: Final = ("privileged", "baseline", "restricted")
 LABEL: Final = "pod-security.kubernetes.io/"
@@ -75,13 +75,13 @@ def _count(names: Sequence[Any], one: str, many: str = "") -> str:
     return one if len(names) == 1 else many or f"{one}s"
 
 
-def _containers(spec: Obj) -> Iterator[tuple[str, Obj]]:
+def _containers(spec: Object) -> Iterator[tuple[str, Object]]:
     for key in ("initContainers", "containers", "ephemeralContainers"):
         for each in items(spec, key):
             yield str(each.get("name")), each
 
 
-def _security(spec: Obj) -> Iterator[tuple[str, Obj]]:
+def _security(spec: Object) -> Iterator[tuple[str, Object]]:
     for name, container in _containers(spec):
         yield name, container.get("securityContext") or {}
 
@@ -97,7 +97,7 @@ def _setters(pod: bool, names: Sequence[str], annotations: Sequence[str] = ()) -
 
 
 def _values(
-    spec: Obj, read: Callable[[Obj], Any], is_bad: Callable[[Any], bool]
+    spec: Object, read: Callable[[Object], Any], is_bad: Callable[[Any], bool]
 ) -> tuple[bool, list[str], list[Any]]:
     """Whether the pod, and which containers, set something to a bad value; and the values."""
     own = read(spec.get("securityContext") or {})
@@ -111,18 +111,18 @@ def _values(
     return pod, names, values
 
 
-def _host_namespaces(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _host_namespaces(spec: Object, _: Object, __: int) -> Finding | None:
     found = [f"{key}=true" for key in ("hostNetwork", "hostPID", "hostIPC") if spec.get(key)]
     return Finding("host namespaces", ", ".join(found)) if found else None
 
 
-def _privileged(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _privileged(spec: Object, _: Object, __: int) -> Finding | None:
     names = [name for name, context in _security(spec) if context.get("privileged")]
     text = f"{_setters(False, names)} must not set securityContext.privileged=true"
     return Finding("privileged", text) if names else None
 
 
-def _capabilities(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _capabilities(spec: Object, _: Object, __: int) -> Finding | None:
     added = {name: items(context, "capabilities", "add") for name, context in _security(spec)}
     bad = {name: {*found} - _CAPABILITIES for name, found in added.items()}
     names = [name for name, found in bad.items() if found]
@@ -133,13 +133,13 @@ def _capabilities(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding("non-default capabilities", text) if names else None
 
 
-def _host_paths(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _host_paths(spec: Object, _: Object, __: int) -> Finding | None:
     names = [str(v.get("name")) for v in items(spec, "volumes") if v.get("hostPath") is not None]
     text = f"{_count(names, 'volume')} {_joined(names)}"
     return Finding("hostPath volumes", text) if names else None
 
 
-def _host_ports(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _host_ports(spec: Object, _: Object, __: int) -> Finding | None:
     ports = {
         name: {str(port["hostPort"]) for port in items(container, "ports") if port.get("hostPort")}
         for name, container in _containers(spec)
@@ -153,7 +153,7 @@ def _host_ports(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding("hostPort", text) if names else None
 
 
-def _probe_hosts(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _probe_hosts(spec: Object, _: Object, __: int) -> Finding | None:
     found = {
         (name, host)
         for name, container in _containers(spec)
@@ -167,7 +167,7 @@ def _probe_hosts(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding(reason, f"{_setters(False, names)} {text}") if found else None
 
 
-def _app_armor(spec: Obj, meta: Obj, _: int) -> Finding | None:
+def _app_armor(spec: Object, meta: Object, _: int) -> Finding | None:
     pod, names, values = _values(
         spec,
         lambda context: dig(context, "appArmorProfile", "type"),
@@ -187,7 +187,7 @@ def _app_armor(spec: Obj, meta: Obj, _: int) -> Finding | None:
     return Finding(f"forbidden AppArmor {_count(shown, 'profile')}", f"{text} {_joined(shown)}")
 
 
-def _proc_mount(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _proc_mount(spec: Object, _: Object, __: int) -> Finding | None:
     bad = {
         name: context["procMount"]
         for name, context in _security(spec)
@@ -200,10 +200,10 @@ def _proc_mount(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding("procMount", text)
 
 
-def _selinux(spec: Obj, _: Obj, minor: int) -> Finding | None:
+def _selinux(spec: Object, _: Object, minor: int) -> Finding | None:
     allowed = (*_SELINUX_TYPES, *(("container_engine_t",) if minor >= 31 else ()))
 
-    def is_bad(options: Obj) -> bool:
+    def is_bad(options: Object) -> bool:
         return bool(
             (options.get("type") or "") not in allowed or options.get("user") or options.get("role")
         )
@@ -218,7 +218,7 @@ def _selinux(spec: Obj, _: Obj, minor: int) -> Finding | None:
     return Finding("seLinuxOptions", text)
 
 
-def _bad_seccomp(spec: Obj) -> Finding | None:
+def _bad_seccomp(spec: Object) -> Finding | None:
     pod, names, values = _values(
         spec,
         lambda context: dig(context, "seccompProfile", "type"),
@@ -233,13 +233,13 @@ def _bad_seccomp(spec: Obj) -> Finding | None:
     return Finding("seccompProfile", text)
 
 
-def _sysctls(spec: Obj, _: Obj, minor: int) -> Finding | None:
+def _sysctls(spec: Object, _: Object, minor: int) -> Finding | None:
     given = [str(each.get("name")) for each in items(spec, "securityContext", "sysctls")]
     found = [name for name in given if _SYSCTLS.get(name, _LATEST + 1) > minor]
     return Finding("forbidden sysctls", ", ".join(found)) if found else None
 
 
-def _host_process(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _host_process(spec: Object, _: Object, __: int) -> Finding | None:
     pod, names, values = _values(
         spec, lambda context: dig(context, "windowsOptions", "hostProcess"), bool
     )
@@ -247,7 +247,7 @@ def _host_process(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding("hostProcess", text) if values else None
 
 
-def _escalation(spec: Obj, _: Obj, minor: int) -> Finding | None:
+def _escalation(spec: Object, _: Object, minor: int) -> Finding | None:
     names = [n for n, c in _security(spec) if c.get("allowPrivilegeEscalation") is not False]
     if not names or _is_windows(spec, minor):
         return None
@@ -255,11 +255,11 @@ def _escalation(spec: Obj, _: Obj, minor: int) -> Finding | None:
     return Finding("allowPrivilegeEscalation != false", text)
 
 
-def _is_windows(spec: Obj, minor: int) -> bool:
+def _is_windows(spec: Object, minor: int) -> bool:
     return minor >= 25 and dig(spec, "os", "name") == "windows"
 
 
-def _dropped_capabilities(spec: Obj, _: Obj, minor: int) -> Finding | None:
+def _dropped_capabilities(spec: Object, _: Object, minor: int) -> Finding | None:
     if _is_windows(spec, minor):
         return None
     kept, adding = [], []
@@ -281,7 +281,7 @@ def _dropped_capabilities(spec: Obj, _: Obj, minor: int) -> Finding | None:
     return Finding("unrestricted capabilities", "; ".join(said)) if said else None
 
 
-def _volume_types(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _volume_types(spec: Object, _: Object, __: int) -> Finding | None:
     bad: dict[str, str] = {}
     for volume in items(spec, "volumes"):
         kind = next((key for key in volume if key != "name" and volume[key] is not None), "unknown")
@@ -295,7 +295,7 @@ def _volume_types(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding("restricted volume types", text) if bad else None
 
 
-def _non_root(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _non_root(spec: Object, _: Object, __: int) -> Finding | None:
     if spec.get("hostUsers") is False:
         return None
     pod, names, values = _values(spec, lambda c: c.get("runAsNonRoot"), lambda value: not value)
@@ -309,14 +309,14 @@ def _non_root(spec: Obj, _: Obj, __: int) -> Finding | None:
     return Finding("runAsNonRoot != true", text) if silent else None
 
 
-def _root_user(spec: Obj, _: Obj, __: int) -> Finding | None:
+def _root_user(spec: Object, _: Object, __: int) -> Finding | None:
     pod, names, values = _values(spec, lambda c: c.get("runAsUser"), lambda value: value == 0)
     if not values or spec.get("hostUsers") is False:
         return None
     return Finding("runAsUser=0", f"{_setters(pod, names)} must not set runAsUser=0")
 
 
-def _seccomp(spec: Obj, _: Obj, minor: int) -> Finding | None:
+def _seccomp(spec: Object, _: Object, minor: int) -> Finding | None:
     if _is_windows(spec, minor):
         return None
     if found := _bad_seccomp(spec):
@@ -331,7 +331,7 @@ def _seccomp(spec: Obj, _: Obj, minor: int) -> Finding | None:
     return Finding("seccompProfile", text) if silent else None
 
 
-_Check = tuple[int, "Callable[[Obj, Obj, int], Finding | None]"]
+_Check = tuple[int, "Callable[[Object, Object, int], Finding | None]"]
 # With the first minor release that has them, in upstream's order.
 _BASELINE: Final[tuple[_Check, ...]] = (
     (0, _app_armor),
@@ -359,7 +359,7 @@ _RESTRICTED: Final[tuple[_Check, ...]] = (
 _REPLACED: Final = {_BASELINE[1]: 22, _BASELINE[3]: 0, _BASELINE[9]: 19}
 
 
-def findings(limit: Limit, meta: Obj, spec: Obj) -> list[Finding]:
+def findings(limit: Limit, meta: Object, spec: Object) -> list[Finding]:
     """What a pod does that its namespace's level forbids."""
     if limit.level == "privileged":
         return []

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 Amounts = dict[str, str]
 
@@ -40,7 +40,7 @@ def add(total: Amounts, more: Amounts) -> None:
         total[name] = plus(total.get(name, "0"), str(amount))
 
 
-def amounts_of_pod(spec: Obj, kind: str) -> Amounts:
+def amounts_of_pod(spec: Object, kind: str) -> Amounts:
     """The ``requests`` or ``limits`` of all containers.
 
     Init containers run one after the other, beside the sidecars that started before them.
@@ -65,7 +65,7 @@ def amounts_of_pod(spec: Obj, kind: str) -> Amounts:
     return total
 
 
-def usage(group_resource: str, obj: Obj, now: float) -> Amounts:
+def usage(group_resource: str, obj: Object, now: float) -> Amounts:
     """What one object counts for, by the names that a quota may have."""
     out = {f"count/{group_resource}": "1"}
     if group_resource in _COUNTED:
@@ -80,7 +80,7 @@ def usage(group_resource: str, obj: Obj, now: float) -> Amounts:
     return out
 
 
-def _counts(pod: Obj, now: float) -> bool:
+def _counts(pod: Object, now: float) -> bool:
     """Not a pod that has ended, or should have by now."""
     if dig(pod, "status", "phase") in ("Succeeded", "Failed"):
         return False
@@ -89,7 +89,7 @@ def _counts(pod: Obj, now: float) -> bool:
     return deadline is None or now <= deadline
 
 
-def _compute(spec: Obj) -> Amounts:
+def _compute(spec: Object) -> Amounts:
     out: Amounts = {}
     for name, amount in amounts_of_pod(spec, "requests").items():
         out[f"requests.{name}"] = amount
@@ -100,7 +100,7 @@ def _compute(spec: Obj) -> Amounts:
     return out
 
 
-def _of_service(spec: Obj) -> Amounts:
+def _of_service(spec: Object) -> Amounts:
     kind, ports = spec.get("type"), len(items(spec, "ports"))
     if kind == "NodePort":
         return {"services.nodeports": str(ports)}
@@ -120,7 +120,7 @@ def _is_quantity(text: Any) -> bool:
     return True
 
 
-def _of_claim(claim: Obj) -> Amounts:
+def _of_claim(claim: Object) -> Amounts:
     size = dig(claim, "spec", "resources", "requests", "storage")
     storage_class = dig(claim, "spec", "storageClassName")
     out: Amounts = {"requests.storage": str(size)} if _is_quantity(size) else {}
@@ -133,7 +133,7 @@ def _of_claim(claim: Obj) -> Amounts:
 # -- quotas ---------------------------------------------------------------------------------------
 
 
-def covers(quota: Obj, group_resource: str, obj: Obj) -> bool:
+def covers(quota: Object, group_resource: str, obj: Object) -> bool:
     """Whether a quota's scopes select the object; scopes are about pods only."""
     spec = quota.get("spec") or {}
     wanted = [{"scopeName": scope, "operator": "Exists"} for scope in items(spec, "scopes")]
@@ -143,7 +143,7 @@ def covers(quota: Obj, group_resource: str, obj: Obj) -> bool:
     return group_resource == "pods" and all(_in_scope(obj, each) for each in wanted)
 
 
-def _in_scope(pod: Obj, wanted: Obj) -> bool:
+def _in_scope(pod: Object, wanted: Object) -> bool:
     spec = pod.get("spec") or {}
     scope, operator = wanted.get("scopeName"), wanted.get("operator")
     if scope == "PriorityClass":
@@ -170,7 +170,7 @@ def _in_scope(pod: Obj, wanted: Obj) -> bool:
     }.get(str(scope), False)
 
 
-def _asks_other_namespaces(spec: Obj) -> bool:
+def _asks_other_namespaces(spec: Object) -> bool:
     for kind in ("podAffinity", "podAntiAffinity"):
         rules = dig(spec, "affinity", kind) or {}
         terms = items(rules, "requiredDuringSchedulingIgnoredDuringExecution")
@@ -181,12 +181,12 @@ def _asks_other_namespaces(spec: Obj) -> bool:
     return False
 
 
-def hard_of(quota: Obj) -> Amounts:
+def hard_of(quota: Object) -> Amounts:
     """The limits of a quota."""
     return {name: str(amount) for name, amount in (dig(quota, "spec", "hard") or {}).items()}
 
 
-def used_of(quota: Obj, objects: Iterable[tuple[str, Obj]], now: float) -> Amounts:
+def used_of(quota: Object, objects: Iterable[tuple[str, Object]], now: float) -> Amounts:
     """``status.used``: what (group resource, object) pairs use of what a quota limits."""
     used = dict.fromkeys(hard_of(quota), "0")
     for group_resource, obj in objects:
@@ -196,7 +196,7 @@ def used_of(quota: Obj, objects: Iterable[tuple[str, Obj]], now: float) -> Amoun
     return used
 
 
-def counted_kinds(quota: Obj, group_resources: Iterable[str]) -> list[str]:
+def counted_kinds(quota: Object, group_resources: Iterable[str]) -> list[str]:
     """Those of the kinds whose objects a quota counts."""
     hard = hard_of(quota)
     return [name for name in group_resources if any(_is_about(key, name) for key in hard)]
@@ -216,7 +216,7 @@ def _is_about(key: str, group_resource: str) -> bool:
 
 
 def refusal(
-    quota: Obj, used: Amounts, group_resource: str, new: Obj, old: Obj | None, now: float
+    quota: Object, used: Amounts, group_resource: str, new: Object, old: Object | None, now: float
 ) -> str:
     """Why a write does not fit into a quota, "" if it does; ``used`` has ``old`` in it."""
     name = dig(quota, "metadata", "name")
@@ -246,7 +246,7 @@ def refusal(
     return f"exceeded quota: {name}, requested: {shown[0]}, used: {shown[1]}, limited: {shown[2]}"
 
 
-def _missing(spec: Obj, wanted: Iterable[str]) -> str:
+def _missing(spec: Object, wanted: Iterable[str]) -> str:
     lacking: dict[str, list[str]] = {}
     for container in items(spec, "containers") + items(spec, "initContainers"):
         resources: Any = container.get("resources") or {}

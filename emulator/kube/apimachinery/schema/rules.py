@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 RULES: Final = "x-kubernetes-validations"
 
 
-def children(schema: Obj) -> Iterator[tuple[str, Obj]]:
+def children(schema: Object) -> Iterator[tuple[str, Object]]:
     """The schemas of what a value has, with their place in its schema."""
     for name, each in (schema.get("properties") or {}).items():
         yield f"properties[{name}]", each

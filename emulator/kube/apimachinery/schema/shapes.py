@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.shapes import Shapes
 
 # The type of the whole object.
@@ -15,7 +15,7 @@ ROOT: Final = "custom"
 _SCALARS: Final = {"string": "s", "integer": "I", "number": "n", "boolean": "b"}
 
 
-def schema_shapes(schema: Obj, known: Shapes) -> Shapes:
+def schema_shapes(schema: Object, known: Shapes) -> Shapes:
     """The types of a schema, ``ROOT`` among them, beside the built-in ones."""
     types: dict[str, dict[str, Any]] = {}
     root = _struct(schema, ROOT, types)
@@ -23,7 +23,7 @@ def schema_shapes(schema: Obj, known: Shapes) -> Shapes:
     return known.extended(types)
 
 
-def _struct(schema: Obj, name: str, types: dict[str, dict[str, Any]]) -> dict[str, Any]:
+def _struct(schema: Object, name: str, types: dict[str, dict[str, Any]]) -> dict[str, Any]:
     found: dict[str, Any] = {"f": {}, "l": {}, "m": []}
     for field, inner in (schema.get("properties") or {}).items():
         found["f"][field] = _code(inner, f"{name}.{field}", types)
@@ -36,7 +36,7 @@ def _struct(schema: Obj, name: str, types: dict[str, dict[str, Any]]) -> dict[st
     return found
 
 
-def _code(schema: Obj, name: str, types: dict[str, dict[str, Any]]) -> str:
+def _code(schema: Object, name: str, types: dict[str, dict[str, Any]]) -> str:
     if schema.get("x-kubernetes-int-or-string"):
         return "o"
     if schema.get("x-kubernetes-preserve-unknown-fields"):

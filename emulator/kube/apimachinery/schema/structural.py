@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.status import too_large
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 Path = tuple[str | int, ...]
 
@@ -36,7 +36,7 @@ _TYPES: Final[dict[type, str]] = {
 }  # fmt: skip
 
 
-def unknown_fields(value: Any, schema: Obj, *, whole: bool = True) -> list[Path]:
+def unknown_fields(value: Any, schema: Object, *, whole: bool = True) -> list[Path]:
     """Where an object has fields that its schema does not know; ``whole`` for one with a kind."""
     found: list[Path] = []
     if isinstance(value, list):
@@ -61,7 +61,7 @@ def unknown_fields(value: Any, schema: Obj, *, whole: bool = True) -> list[Path]
     return found
 
 
-def prune(obj: Obj, schema: Obj, old: Obj | None = None) -> None:
+def prune(obj: Object, schema: Object, old: Object | None = None) -> None:
     """Remove the fields that the schema does not know, in place.
 
     Those that ``old`` has were stored by a release that did not prune, and stay.
@@ -77,7 +77,7 @@ def prune(obj: Obj, schema: Obj, old: Obj | None = None) -> None:
         del holder[field]
 
 
-def fill_in(value: Any, schema: Obj) -> None:
+def fill_in(value: Any, schema: Object) -> None:
     """Set the schema's defaults in place, from the top down; a null that may not be is absent.
 
     StatusError 413 if they would add more than MAX_DEFAULT_BYTES.
@@ -85,7 +85,7 @@ def fill_in(value: Any, schema: Obj) -> None:
     _fill_in(value, schema, MAX_DEFAULT_BYTES)
 
 
-def _fill_in(value: Any, schema: Obj, room: int) -> int:
+def _fill_in(value: Any, schema: Object, room: int) -> int:
     """Returns the room that is left."""
     if isinstance(value, list):
         each = schema.get("items") or {}
@@ -112,7 +112,7 @@ def _fill_in(value: Any, schema: Obj, room: int) -> int:
     return room
 
 
-def validate(value: Any, schema: Obj, path: str = "") -> list[FieldError]:
+def validate(value: Any, schema: Object, path: str = "") -> list[FieldError]:
     """What is wrong with a value, in the server's words."""
     try:
         return _validate(value, schema, path, Budget())
@@ -128,7 +128,7 @@ class _TooCostlyPatternError(Exception):
         self.error = error
 
 
-def _validate(value: Any, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
+def _validate(value: Any, schema: Object, path: str, budget: Budget) -> list[FieldError]:
     if value is None and schema.get("nullable"):
         return []
     kind = _TYPES.get(type(value), "")
@@ -174,7 +174,7 @@ def _below(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
-def _check_text(value: str, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
+def _check_text(value: str, schema: Object, path: str, budget: Budget) -> list[FieldError]:
     out: list[FieldError] = []
     longest, shortest = schema.get("maxLength"), schema.get("minLength")
     if longest is not None and len(value) > longest:
@@ -203,7 +203,7 @@ def _matches(pattern: str, value: str, path: str, budget: Budget) -> bool:
         raise _TooCostlyPatternError(fe.invalid(path, value, text)) from None
 
 
-def _check_number(value: float, schema: Obj, path: str) -> list[FieldError]:
+def _check_number(value: float, schema: Object, path: str) -> list[FieldError]:
     out: list[str] = []
     low, high, step = schema.get("minimum"), schema.get("maximum"), schema.get("multipleOf")
     if low is not None and (value < low or (value == low and schema.get("exclusiveMinimum"))):
@@ -220,7 +220,7 @@ def _check_number(value: float, schema: Obj, path: str) -> list[FieldError]:
     return found
 
 
-def _check_size(size: int, schema: Obj, path: str, what: str) -> list[FieldError]:
+def _check_size(size: int, schema: Object, path: str, what: str) -> list[FieldError]:
     out: list[FieldError] = []
     most, least = schema.get(f"max{what}"), schema.get(f"min{what}")
     if most is not None and size > most:
@@ -231,7 +231,7 @@ def _check_size(size: int, schema: Obj, path: str, what: str) -> list[FieldError
     return out
 
 
-def _check_object(value: Obj, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
+def _check_object(value: Object, schema: Object, path: str, budget: Budget) -> list[FieldError]:
     out = _check_size(len(value), schema, path, "Properties")
     out += [fe.required(_below(path, k)) for k in items(schema, "required") if k not in value]
     properties = schema.get("properties") or {}
@@ -249,7 +249,7 @@ def _check_object(value: Obj, schema: Obj, path: str, budget: Budget) -> list[Fi
     return out
 
 
-def _check_list(value: list[Any], schema: Obj, path: str, budget: Budget) -> list[FieldError]:
+def _check_list(value: list[Any], schema: Object, path: str, budget: Budget) -> list[FieldError]:
     out = _check_size(len(value), schema, path, "Items")
     inner = schema.get("items") or {}
     exact = _EXACT.get(inner.get("type", "")) if inner.keys() <= _NO_RULES else None
@@ -272,7 +272,7 @@ def _check_list(value: list[Any], schema: Obj, path: str, budget: Budget) -> lis
     return out
 
 
-def _check_logic(value: Any, schema: Obj, path: str, budget: Budget) -> list[FieldError]:
+def _check_logic(value: Any, schema: Object, path: str, budget: Budget) -> list[FieldError]:
     out = [
         error for each in items(schema, "allOf") for error in _validate(value, each, path, budget)
     ]

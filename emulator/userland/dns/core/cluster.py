@@ -6,14 +6,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.net.addr import address_or_none
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 HEADLESS = "None"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
@@ -18,10 +18,9 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.images.agnhost.core.command_line import Options
     from podwire.emulator.userland.workloads.context import ContainerContext
-
-    Obj = dict[str, Any]
 
 CONVERSION_FLAGS: Final = (
     Flag(
@@ -48,7 +47,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
     """Admit, refuse and change objects."""
     known = rules(options.text("sidecar-image"))
 
-    async def review(path: str, request: Obj) -> Obj | None:
+    async def review(path: str, request: Object) -> Object | None:
         rule = known.get(path)
         if rule is None:
             return None
@@ -64,7 +63,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
 async def run_conversion(ctx: ContainerContext, options: Options) -> int:
     """Convert the custom resource of Kubernetes' tests."""
 
-    async def review(path: str, request: Obj) -> Obj | None:
+    async def review(path: str, request: Object) -> Object | None:
         return convert(request) if path == "/crdconvert" else None
 
     return await _serve(ctx, options, review)
@@ -73,7 +72,7 @@ async def run_conversion(ctx: ContainerContext, options: Options) -> int:
 async def _serve(
     ctx: ContainerContext,
     options: Options,
-    review: Callable[[str, Obj], Awaitable[Obj | None]],
+    review: Callable[[str, Object], Awaitable[Object | None]],
 ) -> int:
     try:
         files = options.text("tls-cert-file"), options.text("tls-private-key-file")

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.kube.client.meta import annotations_of, key_of, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import annotations_of, key_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from podwire.emulator.kube.client.store import Lister
 
-    Object = Mapping[str, Any]
 
 PREFIX: Final = "nginx.ingress.kubernetes.io/"
 CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
@@ -68,15 +68,15 @@ class Host(NamedTuple):
     secret: str
 
 
-def slices_by_service(piece: Object) -> tuple[str, ...]:
+def slices_by_service(piece: Mapping[str, Any]) -> tuple[str, ...]:
     """The index BY_SERVICE."""
     service = (piece["metadata"].get("labels") or {}).get(SERVICE_NAME)
     return (f"{namespace_of(piece)}/{service}",) if service else ()
 
 
 def is_ours(
-    ingress: Object,
-    classes: Iterable[Object],
+    ingress: Mapping[str, Any],
+    classes: Iterable[Mapping[str, Any]],
     controller: str,
     class_name: str,
     *,
@@ -117,11 +117,11 @@ def status_addresses(listed: str) -> list[dict[str, str]]:
     return found
 
 
-def _controller(ingress_class: Object) -> str:
+def _controller(ingress_class: Mapping[str, Any]) -> str:
     return str((ingress_class.get("spec") or {}).get("controller") or "")
 
 
-def read_hosts(ingresses: Iterable[Object], known: Known) -> list[Host]:
+def read_hosts(ingresses: Iterable[Mapping[str, Any]], known: Known) -> list[Host]:
     """The hosts of these Ingresses, those without a name as ANY_HOST, which comes first."""
     rules: dict[str, dict[tuple[str, str], Rule]] = {ANY_HOST: {}}
     secrets: dict[str, str] = {}
@@ -138,7 +138,7 @@ def read_hosts(ingresses: Iterable[Object], known: Known) -> list[Host]:
             host: str,
             path: str,
             kind: str,
-            backend: Object | None,
+            backend: Mapping[str, Any] | None,
             where: tuple[str, str, Mapping[str, str]] = (namespace, key, options),
         ) -> None:
             found = find_backend(where[0], backend or {}, known)
@@ -163,7 +163,7 @@ def read_hosts(ingresses: Iterable[Object], known: Known) -> list[Host]:
     ]
 
 
-def options_of(ingress: Object) -> dict[str, str]:
+def options_of(ingress: Mapping[str, Any]) -> dict[str, str]:
     """The annotations for this controller, without their prefix."""
     return {
         name.removeprefix(PREFIX): text
@@ -172,7 +172,7 @@ def options_of(ingress: Object) -> dict[str, str]:
     }
 
 
-def find_backend(namespace: str, backend: Object, known: Known) -> Backend | None:
+def find_backend(namespace: str, backend: Mapping[str, Any], known: Known) -> Backend | None:
     """The pods behind a Service's port; None if there is no such port."""
     wanted = backend.get("service") or {}
     name, port = wanted.get("name") or "", wanted.get("port") or {}
@@ -200,6 +200,6 @@ def find_backend(namespace: str, backend: Object, known: Known) -> Backend | Non
     return Backend(f"{namespace}-{name}-{asked}", tuple(sorted(addresses)))
 
 
-def _number(piece: Object, name: str) -> int:
+def _number(piece: Mapping[str, Any], name: str) -> int:
     ports = piece.get("ports") or ()
     return next((each.get("port", 0) for each in ports if (each.get("name") or "") == name), 0)

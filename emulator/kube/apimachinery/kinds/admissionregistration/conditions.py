@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _MAX_CONDITIONS: Final = 64
 
@@ -47,7 +47,7 @@ def validate_expression(
     return []
 
 
-def validate_match_conditions(conditions: list[Obj], field: str) -> list[FieldError]:
+def validate_match_conditions(conditions: list[Object], field: str) -> list[FieldError]:
     """``matchConditions``."""
     if len(conditions) > _MAX_CONDITIONS:
         return [fe.too_many(field, len(conditions), _MAX_CONDITIONS)]
@@ -66,7 +66,7 @@ def validate_match_conditions(conditions: list[Obj], field: str) -> list[FieldEr
     return out
 
 
-def validate_variables(variables: list[Obj], field: str) -> list[FieldError]:
+def validate_variables(variables: list[Object], field: str) -> list[FieldError]:
     """``variables`` of a policy; each may use those before it."""
     out: list[FieldError] = []
     known: list[tuple[str, str]] = []
@@ -86,6 +86,6 @@ def validate_variables(variables: list[Obj], field: str) -> list[FieldError]:
     return out
 
 
-def known_variables(spec: Obj) -> tuple[tuple[str, str], ...]:
+def known_variables(spec: Object) -> tuple[tuple[str, str], ...]:
     """The variables of a policy, each with its expression."""
     return tuple((str(v.get("name")), str(v.get("expression"))) for v in items(spec, "variables"))

@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.cel.types import BOOL, DYN, STRING, Type
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Expressions that are kept compiled, some 10 KiB each.
 MAX_COMPILED: Final = 1024
@@ -70,6 +70,6 @@ def compiled(
     return _compiled(expression, tuple(variables), patches)
 
 
-def variables_of(spec: Obj) -> tuple[tuple[str, str], ...]:
+def variables_of(spec: Object) -> tuple[tuple[str, str], ...]:
     """The variables of a policy, each with its expression."""
     return tuple((each["name"], each["expression"]) for each in spec.get("variables") or ())

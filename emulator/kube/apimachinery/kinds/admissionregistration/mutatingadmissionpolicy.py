@@ -21,7 +21,7 @@ from podwire.emulator.kube.apimachinery.resources import OtherVersion, ResourceT
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Each type of a patch: the field that has it, the type of its expression.
 PATCHES: Final = {
@@ -47,7 +47,7 @@ def older_versions(kind: str) -> tuple[OtherVersion, ...]:
     return other("v1beta1"), other("v1alpha1")
 
 
-def validate_operations(match: Obj, field: str) -> list[FieldError]:
+def validate_operations(match: Object, field: str) -> list[FieldError]:
     """There is nothing to change in what is deleted."""
     return [
         fe.not_supported(f"{field}.resourceRules.operations", operation, _OPERATIONS)
@@ -57,7 +57,7 @@ def validate_operations(match: Obj, field: str) -> list[FieldError]:
     ]
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = validate_constraints(spec)
     out += validate_operations(spec.get("matchConstraints") or {}, "spec.matchConstraints")
@@ -79,7 +79,7 @@ def _validate(obj: Obj) -> list[FieldError]:
 
 
 def _validate_mutation(
-    mutation: Obj, where: str, variables: tuple[tuple[str, str], ...] | None
+    mutation: Object, where: str, variables: tuple[tuple[str, str], ...] | None
 ) -> list[FieldError]:
     kind = mutation.get("patchType")
     if not kind:

@@ -17,10 +17,10 @@ from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     match = spec.get("matchResources") or {}
     return validate_binding(spec) + validate_operations(match, "spec.matchResources")

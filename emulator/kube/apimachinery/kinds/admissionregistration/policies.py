@@ -32,7 +32,7 @@ from podwire.emulator.kube.apimachinery.objects import items, name_of, set_defau
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def _set_match_defaults(match: Any) -> None:
@@ -41,19 +41,19 @@ def _set_match_defaults(match: Any) -> None:
         set_rule_defaults(items(match, "resourceRules") + items(match, "excludeResourceRules"))
 
 
-def set_policy_defaults(obj: Obj) -> None:
+def set_policy_defaults(obj: Object) -> None:
     """Complete a policy in place."""
     spec = sub(obj, "spec")
     set_default(spec, "failurePolicy", "Fail")
     _set_match_defaults(spec.get("matchConstraints"))
 
 
-def set_binding_defaults(obj: Obj) -> None:
+def set_binding_defaults(obj: Object) -> None:
     """Complete a binding in place."""
     _set_match_defaults(sub(obj, "spec").get("matchResources"))
 
 
-def _validate_match(match: Obj, field: str, *, needs_rules: bool) -> list[FieldError]:
+def _validate_match(match: Object, field: str, *, needs_rules: bool) -> list[FieldError]:
     out = validate_selectors(match, field)
     if needs_rules and not items(match, "resourceRules"):
         out.append(fe.required(f"{field}.resourceRules"))
@@ -63,7 +63,7 @@ def _validate_match(match: Obj, field: str, *, needs_rules: bool) -> list[FieldE
     return out
 
 
-def validate_constraints(spec: Obj) -> list[FieldError]:
+def validate_constraints(spec: Object) -> list[FieldError]:
     """What a policy is for, and what happens if it fails."""
     out: list[FieldError] = []
     policy = spec.get("failurePolicy")
@@ -82,7 +82,7 @@ def validate_constraints(spec: Obj) -> list[FieldError]:
     return out + validate_match_conditions(items(spec, "matchConditions"), "spec.matchConditions")
 
 
-def validate_binding(spec: Obj) -> list[FieldError]:
+def validate_binding(spec: Object) -> list[FieldError]:
     """A binding's policy, parameters and constraints."""
     out: list[FieldError] = []
     name = str(spec.get("policyName") or "")
@@ -97,7 +97,7 @@ def validate_binding(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_parameters(reference: Obj, where: str) -> list[FieldError]:
+def _validate_parameters(reference: Object, where: str) -> list[FieldError]:
     name, selector = reference.get("name"), reference.get("selector")
     out: list[FieldError] = []
     if name and selector is not None:
@@ -118,7 +118,7 @@ def _validate_parameters(reference: Obj, where: str) -> list[FieldError]:
 def policy_printer(key: str, column: Column) -> Printer:
     """The table of policies; the column has the number of their ``key``."""
 
-    def row(obj: Obj, now: float) -> list[Any]:
+    def row(obj: Object, now: float) -> list[Any]:
         spec = obj.get("spec") or {}
         kind = spec.get("paramKind") or {}
         shown = f"{kind.get('apiVersion')}/{kind.get('kind')}" if kind else ""
@@ -128,7 +128,7 @@ def policy_printer(key: str, column: Column) -> Printer:
     return Printer((NAME, column, Column("ParamKind", text), AGE), row)
 
 
-def _binding_row(obj: Obj, now: float) -> list[Any]:
+def _binding_row(obj: Object, now: float) -> list[Any]:
     spec = obj.get("spec") or {}
     reference = spec.get("paramRef")
     shown = "<unset>"

@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.objects import items, set_default
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 FAILURE_POLICIES: Final = ("Fail", "Ignore")
 _MATCH_POLICIES: Final = ("Equivalent", "Exact")
@@ -22,20 +22,20 @@ _SCOPES: Final = ("*", "Cluster", "Namespaced")
 _OPERATIONS: Final = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 
 
-def set_rule_defaults(rules: list[Obj]) -> None:
+def set_rule_defaults(rules: list[Object]) -> None:
     """Complete rules in place."""
     for rule in rules:
         set_default(rule, "scope", "*")
 
 
-def set_selector_defaults(section: Obj) -> None:
+def set_selector_defaults(section: Object) -> None:
     """Empty selectors match everything."""
     set_default(section, "matchPolicy", "Equivalent")
     set_default(section, "namespaceSelector", {})
     set_default(section, "objectSelector", {})
 
 
-def validate_selectors(section: Obj, field: str) -> list[FieldError]:
+def validate_selectors(section: Object, field: str) -> list[FieldError]:
     """``matchPolicy`` and both selectors."""
     out: list[FieldError] = []
     policy = section.get("matchPolicy")
@@ -47,7 +47,7 @@ def validate_selectors(section: Obj, field: str) -> list[FieldError]:
     return out
 
 
-def _lonely(rule: Obj, key: str, what: str, field: str) -> list[FieldError]:
+def _lonely(rule: Object, key: str, what: str, field: str) -> list[FieldError]:
     """A ``*`` stands alone."""
     values = items(rule, key)
     if not values:
@@ -58,7 +58,7 @@ def _lonely(rule: Obj, key: str, what: str, field: str) -> list[FieldError]:
     return []
 
 
-def validate_rule(rule: Obj, field: str) -> list[FieldError]:
+def validate_rule(rule: Object, field: str) -> list[FieldError]:
     """One rule with its operations."""
     out = _lonely(rule, "operations", "operations", field)
     out += [

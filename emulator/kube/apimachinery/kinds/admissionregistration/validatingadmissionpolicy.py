@@ -21,12 +21,12 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _REASONS: Final = ("Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = validate_constraints(spec)
     wrong = validate_variables(items(spec, "variables"), "spec.variables")
@@ -47,7 +47,7 @@ def _validate(obj: Obj) -> list[FieldError]:
 
 
 def _validate_one(
-    validation: Obj, where: str, variables: tuple[tuple[str, str], ...]
+    validation: Object, where: str, variables: tuple[tuple[str, str], ...]
 ) -> list[FieldError]:
     text, message = str(validation.get("expression") or ""), str(validation.get("message") or "")
     if not text.strip():

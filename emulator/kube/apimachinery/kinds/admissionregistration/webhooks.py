@@ -25,14 +25,14 @@ from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _NO_SIDE_EFFECTS: Final = ("None", "NoneOnDryRun")
 _REVIEWS: Final = ("v1", "v1beta1")
 _MAX_TIMEOUT_S: Final = 30
 
 
-def _set_defaults(obj: Obj, *, mutates: bool) -> None:
+def _set_defaults(obj: Object, *, mutates: bool) -> None:
     for hook in items(obj, "webhooks"):
         set_default(hook, "failurePolicy", "Fail")
         set_selector_defaults(hook)
@@ -45,7 +45,7 @@ def _set_defaults(obj: Obj, *, mutates: bool) -> None:
             set_default(service, "port", 443)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     out: list[FieldError] = []
     names: list[str] = []
     for i, hook in enumerate(items(obj, "webhooks")):
@@ -59,7 +59,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_hook(hook: Obj, field: str) -> list[FieldError]:
+def _validate_hook(hook: Object, field: str) -> list[FieldError]:
     out = _validate_name(str(hook.get("name") or ""), f"{field}.name")
     for i, rule in enumerate(items(hook, "rules")):
         out += validate_rule(rule, f"{field}.rules[{i}]")
@@ -96,7 +96,7 @@ def _validate_name(name: str, field: str) -> list[FieldError]:
     return found
 
 
-def _validate_client(config: Obj, field: str) -> list[FieldError]:
+def _validate_client(config: Object, field: str) -> list[FieldError]:
     url, service = config.get("url"), config.get("service")
     if (url is None) == (service is None):
         return [fe.required(field, "exactly one of url or service is required")]
@@ -160,7 +160,7 @@ def _validate_reviews(versions: list[str], field: str) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), len(items(obj, "webhooks")), age_of(obj, now)]
 
 

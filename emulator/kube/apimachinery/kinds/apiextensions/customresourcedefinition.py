@@ -17,10 +17,10 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     names = sub(spec, "names")
     kind = str(names.get("kind") or "")
@@ -31,7 +31,7 @@ def _set_defaults(obj: Obj) -> None:
     set_default(spec, "conversion", {"strategy": "None"})
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     """A definition is served as soon as it is stored; its name keeps it apart from all others."""
     at = obj["metadata"]["creationTimestamp"]
     spec = obj["spec"]
@@ -57,7 +57,7 @@ def _prepare_for_create(obj: Obj) -> None:
     }
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = check_spec(spec)
     wanted = f"{dig(spec, 'names', 'plural') or ''}.{spec.get('group') or ''}"

@@ -16,7 +16,7 @@ from podwire.emulator.kube.apimachinery.schema.structural import unknown_fields,
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
 _EMBEDDED: Final = "x-kubernetes-embedded-resource"
@@ -41,7 +41,7 @@ _STRUCTURE: Final = (
 )
 
 
-def check_schema(schema: Obj, path: str) -> list[FieldError]:
+def check_schema(schema: Object, path: str) -> list[FieldError]:
     """What is wrong with the schema of a version: its structure, or else its rules."""
     out = check_structure(schema, path) or _check_defaults(schema, path)
     if out or not has_rules(schema):
@@ -103,7 +103,7 @@ def check_structure(schema: Any, path: str, place: str = "root") -> list[FieldEr
     return out
 
 
-def _check_type(schema: Obj, path: str, place: str) -> list[FieldError]:
+def _check_type(schema: Object, path: str, place: str) -> list[FieldError]:
     kind, where = schema.get("type"), f"{path}.type"
     if schema.get(_EMBEDDED) and kind != "object":
         text = "must be object if x-kubernetes-embedded-resource is true"
@@ -122,7 +122,7 @@ def _check_type(schema: Obj, path: str, place: str) -> list[FieldError]:
     return [fe.required(where, text)]
 
 
-def _check_list_type(schema: Obj, path: str) -> list[FieldError]:
+def _check_list_type(schema: Object, path: str) -> list[FieldError]:
     kind, keys = schema.get("x-kubernetes-list-type"), items(schema, "x-kubernetes-list-map-keys")
     where = f"{path}.x-kubernetes-list-type"
     if kind is not None and kind not in ("atomic", "set", "map"):
@@ -138,7 +138,7 @@ def _check_list_type(schema: Obj, path: str) -> list[FieldError]:
     return _check_map_keys(schema.get("items") or {}, keys, f"{path}.items")
 
 
-def _check_map_keys(item: Obj, keys: list[Any], path: str) -> list[FieldError]:
+def _check_map_keys(item: Object, keys: list[Any], path: str) -> list[FieldError]:
     """Every item has what tells it from the others."""
     known, out = item.get("properties") or {}, []
     for key in keys:
@@ -155,7 +155,7 @@ def _check_map_keys(item: Obj, keys: list[Any], path: str) -> list[FieldError]:
     return out
 
 
-def _logic(schema: Obj, path: str) -> list[tuple[str, Obj]]:
+def _logic(schema: Object, path: str) -> list[tuple[str, Object]]:
     found = [
         (f"{path}.{key}[{i}]", each) for key in _LOGIC for i, each in enumerate(items(schema, key))
     ]
@@ -164,7 +164,7 @@ def _logic(schema: Obj, path: str) -> list[tuple[str, Obj]]:
     return found
 
 
-def _check_logic(schema: Obj, path: str, *, allows_type: bool = False) -> list[FieldError]:
+def _check_logic(schema: Object, path: str, *, allows_type: bool = False) -> list[FieldError]:
     out = [
         fe.forbidden(f"{path}.{key}", text)
         for key, text in _STRUCTURE

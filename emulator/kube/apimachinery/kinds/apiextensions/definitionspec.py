@@ -14,7 +14,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _SCOPES: Final = ("Cluster", "Namespaced")
 _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
@@ -25,7 +25,7 @@ _APPROVAL: Final = "api-approved.kubernetes.io"
 _COMMUNITY: Final = (".k8s.io", ".kubernetes.io")
 
 
-def check_spec(spec: Obj) -> list[FieldError]:
+def check_spec(spec: Object) -> list[FieldError]:
     """Everything but the versions' schemas."""
     out = _check_group(str(spec.get("group") or ""))
     scope = spec.get("scope")
@@ -52,7 +52,7 @@ def check_spec(spec: Obj) -> list[FieldError]:
     return out + _check_conversion(spec.get("conversion") or {}, "spec.conversion")
 
 
-def check_approval(obj: Obj) -> list[FieldError]:
+def check_approval(obj: Object) -> list[FieldError]:
     """Groups of the Kubernetes project want a word about their review."""
     if not f".{dig(obj, 'spec', 'group')}".endswith(_COMMUNITY):
         return []
@@ -68,7 +68,7 @@ def check_approval(obj: Obj) -> list[FieldError]:
     return [fe.invalid(where, given, f"{text} {how}, {see}")]
 
 
-def check_change(new: Obj, old: Obj) -> list[FieldError]:
+def check_change(new: Object, old: Object) -> list[FieldError]:
     """What names stored objects stays."""
     out = []
     for path in (("scope",), ("names", "kind"), ("group",), ("names", "plural")):
@@ -96,7 +96,7 @@ def _check_group(group: str) -> list[FieldError]:
     return out
 
 
-def _check_names(names: Obj) -> list[FieldError]:
+def _check_names(names: Object) -> list[FieldError]:
     given = {key: str(names.get(key) or "") for key in ("plural", "singular", "kind", "listKind")}
     out = [fe.required(f"spec.names.{key}") for key, name in given.items() if not name]
     for key, name in given.items():
@@ -119,7 +119,7 @@ def _check_names(names: Obj) -> list[FieldError]:
     return out
 
 
-def _per_version(versions: list[Obj], key: str) -> list[tuple[str, Any]]:
+def _per_version(versions: list[Object], key: str) -> list[tuple[str, Any]]:
     """Upstream takes what all versions share for the definition's own."""
     values = [version.get(key) for version in versions]
     if values and all(value == values[0] for value in values):
@@ -127,7 +127,7 @@ def _per_version(versions: list[Obj], key: str) -> list[tuple[str, Any]]:
     return [(f"spec.versions[{i}].{key}", value) for i, value in enumerate(values)]
 
 
-def _check_scale(scale: Obj | None, where: str) -> list[FieldError]:
+def _check_scale(scale: Object | None, where: str) -> list[FieldError]:
     if scale is None:
         return []
     out = []
@@ -144,7 +144,7 @@ def _check_scale(scale: Obj | None, where: str) -> list[FieldError]:
     return out
 
 
-def _check_column(column: Obj, where: str) -> list[FieldError]:
+def _check_column(column: Object, where: str) -> list[FieldError]:
     out = [] if column.get("name") else [fe.required(f"{where}.name")]
     kind, style = column.get("type"), column.get("format")
     known = f"must be one of {','.join(_COLUMN_TYPES)}"
@@ -167,7 +167,7 @@ def _check_path(path: str, where: str) -> list[FieldError]:
     return [fe.invalid(where, path, "must be a simple json path starting with .")]
 
 
-def _check_conversion(conversion: Obj, where: str) -> list[FieldError]:
+def _check_conversion(conversion: Object, where: str) -> list[FieldError]:
     strategy, webhook = conversion.get("strategy"), conversion.get("webhook")
     if strategy not in ("None", "Webhook"):
         return [fe.not_supported(f"{where}.strategy", strategy, ("None", "Webhook"))]

@@ -21,7 +21,7 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 AVAILABLE: Final = "Available"
 HTTPS_PORT: Final = 443
@@ -29,7 +29,7 @@ MAX_GROUP_PRIORITY: Final = 20_000
 MAX_VERSION_PRIORITY: Final = 1_000
 
 
-def local(at: str) -> Obj:
+def local(at: str) -> Object:
     """The condition of a group that the API server serves itself; ``at`` is a time."""
     return {
         "type": AVAILABLE,
@@ -40,17 +40,17 @@ def local(at: str) -> Obj:
     }
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     if isinstance(service := dig(obj, "spec", "service"), dict):
         set_default(service, "port", HTTPS_PORT)
 
 
-def _prepare(obj: Obj) -> None:
+def _prepare(obj: Object) -> None:
     if not dig(obj, "spec", "service"):
         obj["status"] = {"conditions": [local(obj["metadata"]["creationTimestamp"])]}
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     group, version = str(spec.get("group") or ""), str(spec.get("version") or "")
     found = []
@@ -74,7 +74,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return found + _check_service(spec)
 
 
-def _check_service(spec: Obj) -> list[FieldError]:
+def _check_service(spec: Object) -> list[FieldError]:
     service, bundle = spec.get("service"), spec.get("caBundle")
     insecure = bool(spec.get("insecureSkipTLSVerify"))
     found = []
@@ -103,13 +103,13 @@ def _check_service(spec: Obj) -> list[FieldError]:
     return found
 
 
-def condition(obj: Obj) -> Obj:
+def condition(obj: Object) -> Object:
     """The condition Available of an APIService, {} if it has none yet."""
     found = items(obj, "status", "conditions")
     return next((each for each in found if each.get("type") == AVAILABLE), {})
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     service = dig(obj, "spec", "service")
     where = f"{service.get('namespace')}/{service.get('name')}" if service else "Local"
     found = condition(obj)

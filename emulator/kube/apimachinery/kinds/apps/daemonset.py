@@ -39,12 +39,12 @@ from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceTy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _STRATEGIES: Final = ("RollingUpdate", "OnDelete")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_template_defaults(spec)
     strategy = sub(spec, "updateStrategy")
@@ -57,7 +57,7 @@ def _set_defaults(obj: Obj) -> None:
     set_default(spec, "revisionHistoryLimit", 10)
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     annotations = sub(sub(obj, "metadata"), "annotations")
     annotations["deprecated.daemonset.template.generation"] = "1"
     obj["status"] = {
@@ -68,7 +68,7 @@ def _prepare_for_create(obj: Obj) -> None:
     }
 
 
-def _validate_strategy(strategy: Obj) -> list[FieldError]:
+def _validate_strategy(strategy: Object) -> list[FieldError]:
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate") or {}
     if kind not in _STRATEGIES:
         return [fe.not_supported("spec.updateStrategy.type", kind, _STRATEGIES)]
@@ -87,7 +87,7 @@ def _validate_strategy(strategy: Obj) -> list[FieldError]:
     return out
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     return [
         *validate_own_selector(spec, "daemonset"),
@@ -97,7 +97,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     ]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [
         name_of(obj),
         number_at(obj, "status", "desiredNumberScheduled"),

@@ -38,10 +38,10 @@ from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, Res
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_template_defaults(spec)
     set_default(spec, "replicas", 1)
@@ -56,7 +56,7 @@ def _set_defaults(obj: Obj) -> None:
     set_default(spec, "progressDeadlineSeconds", 600)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = validate_not_negative(spec, "replicas")
     out += validate_own_selector(spec, "deployment")
@@ -75,7 +75,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_strategy(spec: Obj) -> list[FieldError]:
+def _validate_strategy(spec: Object) -> list[FieldError]:
     strategy = spec.get("strategy") or {}
     kind, rolling = strategy.get("type"), strategy.get("rollingUpdate")
     if kind == "Recreate":
@@ -105,7 +105,7 @@ def _validate_strategy(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [
         name_of(obj),
         f"{number_at(obj, 'status', 'readyReplicas')}/{number_at(obj, 'spec', 'replicas')}",

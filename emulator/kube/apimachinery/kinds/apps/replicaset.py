@@ -24,16 +24,16 @@ from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, Res
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_template_defaults(spec)
     set_default(spec, "replicas", 1)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     return [
         *validate_not_negative(spec, "replicas", "minReadySeconds"),
@@ -42,7 +42,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     ]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [*replica_cells(obj, now), format_label_selector(dig(obj, "spec", "selector"))]
 
 

@@ -35,7 +35,7 @@ from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, Res
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Everything else of the spec stays as it was.
 _MUTABLE: Final = (
@@ -44,7 +44,7 @@ _MUTABLE: Final = (
 )  # fmt: skip
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_template_defaults(spec)
     set_default(spec, "replicas", 1)
@@ -66,7 +66,7 @@ def _set_defaults(obj: Obj) -> None:
     set_default(retention, "whenScaled", "Retain")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     return [
         *validate_not_negative(spec, "replicas"),
@@ -77,7 +77,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     ]
 
 
-def _validate_ways(spec: Obj) -> list[FieldError]:
+def _validate_ways(spec: Object) -> list[FieldError]:
     """How pods are started, replaced and cleaned up after."""
     out: list[FieldError] = []
     order, strategy = spec.get("podManagementPolicy"), spec.get("updateStrategy") or {}
@@ -109,7 +109,7 @@ def _validate_ways(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _with_claims(spec: Obj) -> Obj:
+def _with_claims(spec: Object) -> Object:
     """The spec with the volumes that pods get for ``volumeClaimTemplates``."""
     template = spec.get("template") or {}
     pod = template.get("spec") or {}
@@ -122,7 +122,7 @@ def _with_claims(spec: Obj) -> Obj:
     return {**spec, "template": {**template, "spec": {**pod, "volumes": [*volumes, *mounted]}}}
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     # An object of an earlier release may lack what is filled in today.
     old = copy_json(old)
     _set_defaults(old)
@@ -138,11 +138,11 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     return [fe.forbidden("spec", text)]
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     obj["status"] = {"replicas": 0, "availableReplicas": 0}
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [
         name_of(obj),
         f"{number_at(obj, 'status', 'readyReplicas')}/{number_at(obj, 'spec', 'replicas')}",

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery.resources import CREATE_ONLY, ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import User
 
 
-def _review(_: Obj, user: User) -> Obj:
+def _review(_: Object, user: User) -> Object:
     return {"userInfo": {"username": user.name, "groups": list(user.groups)}}
 
 

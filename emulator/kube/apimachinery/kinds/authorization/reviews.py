@@ -8,15 +8,15 @@ from podwire.emulator.kube.apimachinery.objects import sub
 from podwire.emulator.kube.apimachinery.resources import Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import User
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     sub(obj, "spec")
 
 
-def _review(_: Obj, __: User) -> Obj:
+def _review(_: Object, __: User) -> Object:
     """Without RBAC every authenticated user may do everything."""
     return {"allowed": True}
 

@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.kinds.autoscaling.rules import METRIC_FI
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _CPU_PERCENT: Final = "targetCPUUtilizationPercentage"
 _CURRENT_PERCENT: Final = "currentCPUUtilizationPercentage"
@@ -36,7 +36,7 @@ _CURRENTS: Final = {
 }
 
 
-def to_newest(obj: Obj) -> Obj:
+def to_newest(obj: Object) -> Object:
     """An object of v1 in v2."""
     out = {**obj, "apiVersion": "autoscaling/v2"}
     notes = dict(dig(obj, "metadata", "annotations") or {})
@@ -70,7 +70,7 @@ def to_newest(obj: Obj) -> Obj:
     return out
 
 
-def to_first(obj: Obj) -> Obj:
+def to_first(obj: Object) -> Object:
     """An object of v2 in v1."""
     out = {**obj, "apiVersion": "autoscaling/v1"}
     spec = {k: v for k, v in (obj.get("spec") or {}).items() if k not in ("metrics", "behavior")}
@@ -117,7 +117,7 @@ def _noted(notes: dict[str, str], key: str, kind: type) -> Any:
     return value if isinstance(value, kind) else kind()
 
 
-def _noted_metric(metric: Obj, part: str, names: dict[str, str]) -> Obj:
+def _noted_metric(metric: Object, part: str, names: dict[str, str]) -> Object:
     """A metric as annotations have it: without a level for targets and for metrics' names."""
     field = METRIC_FIELDS.get(str(metric.get("type")), "")
     source = dict(metric.get(field) or {})
@@ -133,13 +133,13 @@ def _noted_metric(metric: Obj, part: str, names: dict[str, str]) -> Obj:
     return {"type": metric.get("type"), field: source}
 
 
-def _metric(noted: Any, part: str, names: dict[str, str]) -> Obj:
+def _metric(noted: Any, part: str, names: dict[str, str]) -> Object:
     """The opposite of ``_noted_metric``."""
     if not isinstance(noted, dict):
         return {}
     field = METRIC_FIELDS.get(str(noted.get("type")), "")
     source = dict(noted[field]) if isinstance(noted.get(field), dict) else {}
-    amounts: Obj = {new: source.pop(old) for new, old in names.items() if old in source}
+    amounts: Object = {new: source.pop(old) for new, old in names.items() if old in source}
     if part == "target" and amounts:
         first = next(iter(amounts))
         kind = first[0].upper() + first[1:]

@@ -29,13 +29,13 @@ from podwire.emulator.kube.apimachinery.resources import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _MAX_METRICS: Final = 2
 _OF_RESOURCES: Final = ("resource", "containerResource")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_default(spec, "minReplicas", 1)
     if not spec.get("metrics"):
@@ -45,7 +45,7 @@ def _set_defaults(obj: Obj) -> None:
     set_behavior_defaults(spec)
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     if obj.get("apiVersion") == "autoscaling/v1":
         obj = to_newest(obj)
     spec = obj.get("spec") or {}
@@ -68,7 +68,7 @@ def _row(obj: Obj, now: float) -> list[Any]:
     ]
 
 
-def _metric(metric: Obj, current: Obj) -> str:
+def _metric(metric: Object, current: Object) -> str:
     """One metric of an autoscaler: what is and what should be (formatHPAMetrics)."""
     field = METRIC_FIELDS.get(str(metric.get("type")))
     if field is None:

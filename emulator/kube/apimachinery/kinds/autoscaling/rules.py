@@ -11,7 +11,7 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # The kinds of metrics, and the member that each has.
 METRIC_FIELDS: Final = {
@@ -28,7 +28,7 @@ _MAX_WINDOW_S: Final = 3600
 _MAX_PERIOD_S: Final = 1800
 
 
-def set_behavior_defaults(spec: Obj) -> None:
+def set_behavior_defaults(spec: Object) -> None:
     """Complete ``behavior`` in place, if there is one."""
     behavior = spec.get("behavior")
     if not isinstance(behavior, dict):
@@ -43,7 +43,7 @@ def set_behavior_defaults(spec: Obj) -> None:
     set_default(down, "selectPolicy", "Max")
 
 
-def validate_autoscaler(spec: Obj) -> list[FieldError]:
+def validate_autoscaler(spec: Object) -> list[FieldError]:
     """The spec of an autoscaler in its newest version."""
     out: list[FieldError] = []
     least, most = spec.get("minReplicas"), spec.get("maxReplicas") or 0
@@ -68,7 +68,7 @@ def validate_autoscaler(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_metric(metric: Obj, where: str) -> list[FieldError]:
+def _validate_metric(metric: Object, where: str) -> list[FieldError]:
     kind = metric.get("type")
     field = METRIC_FIELDS.get(str(kind))
     if not kind:
@@ -93,7 +93,7 @@ def _validate_metric(metric: Obj, where: str) -> list[FieldError]:
     return out + _validate_target(source.get("target") or {}, f"{where}.target", is_resource)
 
 
-def _validate_target(target: Obj, where: str, is_resource: bool) -> list[FieldError]:
+def _validate_target(target: Object, where: str, is_resource: bool) -> list[FieldError]:
     out: list[FieldError] = []
     kind = target.get("type")
     if not kind:
@@ -130,7 +130,7 @@ def _is_positive(amount: Any) -> bool:
         return False
 
 
-def _validate_rules(rules: Obj, where: str) -> list[FieldError]:
+def _validate_rules(rules: Object, where: str) -> list[FieldError]:
     out: list[FieldError] = []
     window = rules.get("stabilizationWindowSeconds")
     if window is not None:

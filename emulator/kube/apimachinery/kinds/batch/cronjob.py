@@ -30,14 +30,14 @@ from podwire.emulator.kube.apimachinery.times import age
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 _MAX_NAME: Final = 52
 _POLICIES: Final = ("Allow", "Forbid", "Replace")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_default(spec, "concurrencyPolicy", "Allow")
     set_default(spec, "suspend", False)
@@ -55,7 +55,7 @@ def _validate_name(name: str) -> list[str]:
     return out
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = _validate_schedule(spec)
     policy = spec.get("concurrencyPolicy")
@@ -72,7 +72,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out + [error._replace(field=f"spec.jobTemplate.{error.field}") for error in found]
 
 
-def _validate_schedule(spec: Obj) -> list[FieldError]:
+def _validate_schedule(spec: Object) -> list[FieldError]:
     out: list[FieldError] = []
     schedule, zone = str(spec.get("schedule") or ""), spec.get("timeZone")
     if not schedule:
@@ -102,7 +102,7 @@ def _validate_schedule(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     spec = obj.get("spec") or {}
     last = dig(obj, "status", "lastScheduleTime")
     template = {"spec": dig(spec, "jobTemplate", "spec") or {}}

@@ -40,7 +40,7 @@ from podwire.emulator.kube.apimachinery.times import human_duration, parse_rfc33
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 _MAX_INT32: Final = 2**31 - 1
@@ -53,7 +53,7 @@ _SHORT: Final = {
 _CONTROLLER_UID: Final = "batch.kubernetes.io/controller-uid"
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     if spec.get("completions") is None and spec.get("parallelism") is None:
         spec["completions"] = 1
@@ -70,7 +70,7 @@ def _set_defaults(obj: Obj) -> None:
     set_template_defaults(spec)
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     """Generate the selector and the labels that it selects; what the client has set stays."""
     obj["status"] = {}
     spec = obj["spec"]
@@ -84,7 +84,7 @@ def _prepare_for_create(obj: Obj) -> None:
     selected.setdefault(_CONTROLLER_UID, generated[_CONTROLLER_UID])
 
 
-def _generated_labels(obj: Obj) -> dict[str, str]:
+def _generated_labels(obj: Object) -> dict[str, str]:
     """The labels of a Job's pods, unless it has ``manualSelector``."""
     uid, name = obj["metadata"]["uid"], name_of(obj)
     return {
@@ -95,7 +95,7 @@ def _generated_labels(obj: Obj) -> dict[str, str]:
     }
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out: list[FieldError] = []
     # Jobs that earlier versions of Podwire stored may have other selectors.
@@ -110,7 +110,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out + validate_template_labels(spec)
 
 
-def _validate_generated(obj: Obj) -> list[FieldError]:
+def _validate_generated(obj: Object) -> list[FieldError]:
     """Labels and selector of a client that conflict with the generated ones.
 
     That is so for a manifest made by ``kubectl get -o yaml`` of another Job.
@@ -133,7 +133,7 @@ def _validate_generated(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     """What a Job has been started with stays."""
     spec, before = new.get("spec") or {}, old.get("spec") or {}
     fields = ["template", "completionMode", "podFailurePolicy", "backoffLimitPerIndex"]
@@ -160,7 +160,7 @@ def _without_placement(template: Any) -> Any:
     return spec | ({"affinity": affinity} if affinity else {})
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     done, wanted = number_at(obj, "status", "succeeded"), dig(obj, "spec", "completions")
     if wanted is None:
         parallel = number_at(obj, "spec", "parallelism")
@@ -179,7 +179,7 @@ def _row(obj: Obj, now: float) -> list[Any]:
     ]
 
 
-def _status(obj: Obj) -> str:
+def _status(obj: Object) -> str:
     for condition in ("Complete", "Failed"):
         if is_true(obj, condition):
             return condition

@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 MODES: Final = ("Indexed", "NonIndexed")
 _ONLY_INDEXED: Final = "requires indexed completion mode"
@@ -26,7 +26,7 @@ _MAX_PATTERNS: Final = 20
 _MAX_EXIT_CODES: Final = 255
 
 
-def validate_job_spec(spec: Obj) -> list[FieldError]:
+def validate_job_spec(spec: Object) -> list[FieldError]:
     """A spec whose pods come to an end."""
     out = validate_not_negative(
         spec, "parallelism", "completions", "activeDeadlineSeconds", "backoffLimit",
@@ -48,7 +48,7 @@ def validate_job_spec(spec: Obj) -> list[FieldError]:
     return out + _validate_failure_policy(spec) + _validate_success_policy(spec)
 
 
-def _validate_mode(spec: Obj) -> list[FieldError]:
+def _validate_mode(spec: Object) -> list[FieldError]:
     out: list[FieldError] = []
     mode, completions = spec.get("completionMode"), spec.get("completions")
     if mode is not None and mode not in MODES:
@@ -77,7 +77,7 @@ def _validate_mode(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_failure_policy(spec: Obj) -> list[FieldError]:
+def _validate_failure_policy(spec: Object) -> list[FieldError]:
     rules = items(spec, "podFailurePolicy", "rules")
     out: list[FieldError] = []
     where = "spec.podFailurePolicy.rules"
@@ -93,7 +93,7 @@ def _validate_failure_policy(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_rule(spec: Obj, rule: Obj, where: str, names: set[Any]) -> list[FieldError]:
+def _validate_rule(spec: Object, rule: Object, where: str, names: set[Any]) -> list[FieldError]:
     out: list[FieldError] = []
     action, codes = rule.get("action"), rule.get("onExitCodes")
     patterns = items(rule, "onPodConditions")
@@ -118,7 +118,7 @@ def _validate_rule(spec: Obj, rule: Obj, where: str, names: set[Any]) -> list[Fi
     return out
 
 
-def _validate_exit_codes(codes: Obj, where: str, names: set[Any]) -> list[FieldError]:
+def _validate_exit_codes(codes: Object, where: str, names: set[Any]) -> list[FieldError]:
     out: list[FieldError] = []
     operator, values = codes.get("operator"), items(codes, "values")
     if operator not in ("In", "NotIn"):
@@ -141,7 +141,7 @@ def _validate_exit_codes(codes: Obj, where: str, names: set[Any]) -> list[FieldE
     return out
 
 
-def _validate_success_policy(spec: Obj) -> list[FieldError]:
+def _validate_success_policy(spec: Object) -> list[FieldError]:
     policy = spec.get("successPolicy")
     if policy is None:
         return []

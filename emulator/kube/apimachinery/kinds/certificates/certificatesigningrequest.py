@@ -19,7 +19,7 @@ from podwire.emulator.kube.apimachinery.resources import (
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 # The shortest time that a certificate may be asked for.
@@ -29,9 +29,9 @@ _PEM: Final = b"-----BEGIN CERTIFICATE REQUEST-----"
 _OF_USER: Final = ("username", "uid", "groups", "extra")
 
 
-def _decide(new: Obj, old: Obj) -> Obj:
+def _decide(new: Object, old: Object) -> Object:
     """``/approval`` changes the conditions only."""
-    out: Obj = copy_json(old)
+    out: Object = copy_json(old)
     conditions = copy_json(items(new, "status", "conditions"))
     for each in conditions:
         if at := each.get("lastUpdateTime"):
@@ -40,7 +40,7 @@ def _decide(new: Obj, old: Obj) -> Obj:
     return out
 
 
-def _note_user(obj: Obj, user: Obj) -> None:
+def _note_user(obj: Object, user: Object) -> None:
     spec = sub(obj, "spec")
     for field in _OF_USER:
         spec.pop(field, None)
@@ -48,11 +48,11 @@ def _note_user(obj: Obj, user: Obj) -> None:
             spec[field] = user[field]
 
 
-def _keep_spec(new: Obj, old: Obj) -> None:
+def _keep_spec(new: Object, old: Object) -> None:
     new["spec"] = copy_json(old.get("spec") or {})
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = []
     try:
@@ -78,7 +78,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _condition(obj: Obj) -> str:
+def _condition(obj: Object) -> str:
     """``Approved,Issued`` as kubectl shows it."""
     kinds = [str(each.get("type")) for each in items(obj, "status", "conditions")]
     found: list[str] = [kind for kind in ("Approved", "Denied", "Failed") if kind in kinds]
@@ -87,7 +87,7 @@ def _condition(obj: Obj) -> str:
     return ",".join(found) or "Pending"
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     spec = obj.get("spec") or {}
     seconds = spec.get("expirationSeconds")
     return [

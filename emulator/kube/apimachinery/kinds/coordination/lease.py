@@ -11,10 +11,10 @@ from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     seconds = dig(obj, "spec", "leaseDurationSeconds")
     changes = dig(obj, "spec", "leaseTransitions")
     out: list[FieldError] = []
@@ -25,7 +25,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), str(dig(obj, "spec", "holderIdentity") or ""), age_of(obj, now)]
 
 

@@ -9,11 +9,11 @@ from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
-    found: Obj = next(iter(items(obj, "conditions")), {})
+def _row(obj: Object, now: float) -> list[Any]:
+    found: Object = next(iter(items(obj, "conditions")), {})
     status = "Healthy" if found.get("status") == "True" else "Unhealthy"
     return [name_of(obj), status, found.get("message", ""), found.get("error", "")]
 

@@ -13,10 +13,10 @@ from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     count = len(obj.get("data") or {}) + len(obj.get("binaryData") or {})
     return [name_of(obj), count, age_of(obj, now)]
 

@@ -19,7 +19,7 @@ from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 _ADDRESSES: Final = ("addresses", "notReadyAddresses")
@@ -27,7 +27,7 @@ _ADDRESSES: Final = ("addresses", "notReadyAddresses")
 _KEPT: Final = ("appProtocol", "nodeName")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     omit_empty(obj, _KEPT)
     for subset in items(obj, "subsets"):
         for key in _ADDRESSES:
@@ -38,7 +38,7 @@ def _set_defaults(obj: Obj) -> None:
                 port["protocol"] = "TCP"
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     out: list[FieldError] = []
     for i, subset in enumerate(items(obj, "subsets")):
         where, ports = f"subsets[{i}]", items(subset, "ports")
@@ -62,7 +62,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_address(address: Obj, where: str) -> list[FieldError]:
+def _validate_address(address: Object, where: str) -> list[FieldError]:
     out = validate_reachable_ip(address.get("ip"), f"{where}.ip")
     if address.get("hostname"):
         out += fe.checked(f"{where}.hostname", address["hostname"], dns1123_label)
@@ -71,7 +71,7 @@ def _validate_address(address: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     found: list[str] = []
     for subset in items(obj, "subsets"):
         addresses = [str(a.get("ip", "")) for a in subset.get("addresses") or []]

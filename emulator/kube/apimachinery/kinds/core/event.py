@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.times import age
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # How long events are kept (--event-ttl).
 EVENT_TTL_S: Final = 3600
@@ -21,7 +21,7 @@ _REFERENCE: Final = (
 )  # fmt: skip
 
 
-def _selectable_fields(obj: Obj) -> dict[str, Any]:
+def _selectable_fields(obj: Object) -> dict[str, Any]:
     about = obj.get("involvedObject") or obj.get("regarding") or {}
     source = obj.get("source") or obj.get("deprecatedSource") or {}
     controller = obj.get("reportingComponent") or obj.get("reportingController")
@@ -36,7 +36,7 @@ def _selectable_fields(obj: Obj) -> dict[str, Any]:
     }
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     """An event is in the namespace of its object, or in ``default``."""
     key = "regarding" if "regarding" in obj else "involvedObject"
     namespace = (obj.get(key) or {}).get("namespace") or ""
@@ -46,7 +46,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return [fe.invalid("involvedObject.namespace", namespace, text)]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     first, last = obj.get("firstTimestamp"), obj.get("lastTimestamp")
     count = obj.get("count") or obj.get("deprecatedCount") or 0
     first = first or obj.get("deprecatedFirstTimestamp") or obj.get("eventTime")

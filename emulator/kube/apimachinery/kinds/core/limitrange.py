@@ -11,10 +11,10 @@ from podwire.emulator.kube.apimachinery.policy.limitranger import complete
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     for item in items(obj, "spec", "limits"):
         complete(item)
 

@@ -10,30 +10,30 @@ from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, sub
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy, Subresource
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     meta = sub(obj, "metadata")
     if meta.get("name"):
         sub(meta, "labels")["kubernetes.io/metadata.name"] = meta["name"]
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     sub(obj, "spec").setdefault("finalizers", ["kubernetes"])
     obj["status"] = {"phase": "Active"}
 
 
-def _prepare_for_update(new: Obj, old: Obj) -> None:
+def _prepare_for_update(new: Object, old: Object) -> None:
     sub(new, "spec")["finalizers"] = items(old, "spec", "finalizers")
 
 
-def _prepare_for_delete(obj: Obj) -> None:
+def _prepare_for_delete(obj: Object) -> None:
     obj["metadata"].pop("deletionGracePeriodSeconds", None)
     sub(obj, "status")["phase"] = "Terminating"
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), dig(obj, "status", "phase") or "", age_of(obj, now)]
 
 

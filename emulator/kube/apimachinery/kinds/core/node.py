@@ -14,17 +14,17 @@ from podwire.emulator.net.addr import prefix_or_none
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE_PREFIX: Final = "node-role.kubernetes.io/"
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     sub(obj, "spec")
     sub(obj, "status")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     out: list[FieldError] = []
     taints = items(obj, "spec", "taints")
     pairs = [(taint.get("key"), taint.get("effect")) for taint in taints]
@@ -47,7 +47,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     """What a node is given once it keeps."""
     out: list[FieldError] = []
     for key, word in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
@@ -58,7 +58,7 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     status = "Unknown"
     for condition in items(obj, "status", "conditions"):
         if condition.get("type") == "Ready":

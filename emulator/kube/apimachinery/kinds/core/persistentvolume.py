@@ -22,25 +22,25 @@ from podwire.emulator.kube.apimachinery.objects import add_finalizer, dig, name_
 from podwire.emulator.kube.apimachinery.resources import STATUS, Immutable, ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Keeps a volume as long as it is bound.
 PROTECTION: Final = "kubernetes.io/pv-protection"
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     set_default(spec, "persistentVolumeReclaimPolicy", "Retain")
     set_default(spec, "volumeMode", "Filesystem")
     set_default(sub(obj, "status"), "phase", "Pending")
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     """What the admission plug-in StorageObjectInUseProtection adds."""
     add_finalizer(obj, PROTECTION)
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     spec = obj.get("spec") or {}
     claim = spec.get("claimRef") or {}
     return [
@@ -60,7 +60,7 @@ def _row(obj: Obj, now: float) -> list[Any]:
     ]
 
 
-def _advise(obj: Obj) -> list[str]:
+def _advise(obj: Object) -> list[str]:
     if dig(obj, "spec", "persistentVolumeReclaimPolicy") != "Recycle":
         return []
     text = (

@@ -21,28 +21,28 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Keeps a claim as long as pods use it.
 PROTECTION: Final = "kubernetes.io/pvc-protection"
 _CHANGING: Final = ("resources", "volumeAttributesClassName")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     set_default(sub(obj, "spec"), "volumeMode", "Filesystem")
     set_default(sub(obj, "status"), "phase", "Pending")
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     """What the admission plug-in StorageObjectInUseProtection adds."""
     add_finalizer(obj, PROTECTION)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     return validate_claim_spec(obj.get("spec") or {}, "spec")
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     """A class and a volume can be added once; a bound claim can grow."""
     now, before = dict(new.get("spec") or {}), dict(old.get("spec") or {})
     for field in ("volumeName", "storageClassName"):
@@ -62,7 +62,7 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     return [fe.forbidden("spec", text)]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     phase = "Terminating" if dig(obj, "metadata", "deletionTimestamp") else status.get("phase", "")
     bound = bool(spec.get("volumeName"))

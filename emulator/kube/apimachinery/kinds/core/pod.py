@@ -38,7 +38,7 @@ from podwire.emulator.kube.apimachinery.resources import (
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # DefaultTolerationSeconds admission plug-in.
 EVICTION_TOLERATION_S: Final = 300
@@ -59,7 +59,7 @@ def evicted_after(kind: ResourceType, seconds: int) -> ResourceType:
     return kind._replace(strategy=kind.strategy._replace(set_defaults=defaults))
 
 
-def _set_defaults(obj: Obj, toleration_s: int = EVICTION_TOLERATION_S) -> None:
+def _set_defaults(obj: Object, toleration_s: int = EVICTION_TOLERATION_S) -> None:
     """Also what the default admission plug-ins add without looking at other objects."""
     spec = sub(obj, "spec")
     omit_empty_metadata(obj)
@@ -92,11 +92,11 @@ def _set_defaults(obj: Obj, toleration_s: int = EVICTION_TOLERATION_S) -> None:
     spec["tolerations"] = tolerations
 
 
-def _prepare_for_create(obj: Obj) -> None:
+def _prepare_for_create(obj: Object) -> None:
     obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj["spec"])}
 
 
-def qos_class(spec: Obj) -> str:
+def qos_class(spec: Object) -> str:
     """``status.qosClass`` (component-helpers qos)."""
     containers = items(spec, "containers") + items(spec, "initContainers")
     any_set = False
@@ -113,7 +113,7 @@ def qos_class(spec: Obj) -> str:
     return "Guaranteed" if guaranteed else "Burstable"
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     text = dump_json(spec)
     return validate_pod_spec(spec, "spec") if len(text) > _LONG_SPEC else [*_wrong_in(text)]
@@ -125,7 +125,7 @@ def _wrong_in(spec: bytes) -> tuple[FieldError, ...]:
     return tuple(validate_pod_spec(parse_json(spec), "spec"))
 
 
-def _validate_create(obj: Obj) -> list[FieldError]:
+def _validate_create(obj: Object) -> list[FieldError]:
     """What comes later than the pod itself."""
     spec, out = obj.get("spec") or {}, []
     if spec.get("ephemeralContainers"):
@@ -136,7 +136,7 @@ def _validate_create(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     """Only a few fields of the spec may change."""
     after, before = new.get("spec") or {}, old.get("spec") or {}
     for key in ("containers", "initContainers"):
@@ -156,8 +156,8 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     return out
 
 
-def _mutable_removed(spec: Obj) -> Obj:
-    out: Obj = copy_json(spec)
+def _mutable_removed(spec: Object) -> Object:
+    out: Object = copy_json(spec)
     normalize_network(out)  # earlier releases stored empty fields
     for key in ("containers", "initContainers"):
         for container in items(out, key):
@@ -167,7 +167,7 @@ def _mutable_removed(spec: Obj) -> Obj:
     return out
 
 
-def _grace_period_s(obj: Obj, asked: int | None) -> int:
+def _grace_period_s(obj: Object, asked: int | None) -> int:
     """0 for a pod that is on no node or has finished."""
     if not dig(obj, "spec", "nodeName") or dig(obj, "status", "phase") in ("Succeeded", "Failed"):
         return 0
@@ -181,7 +181,7 @@ def _grace_period_s(obj: Obj, asked: int | None) -> int:
     return 30
 
 
-def _selectable_fields(obj: Obj) -> dict[str, Any]:
+def _selectable_fields(obj: Object) -> dict[str, Any]:
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     return {
         "spec.nodeName": spec.get("nodeName"),

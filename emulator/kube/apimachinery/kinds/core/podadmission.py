@@ -17,7 +17,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, name
 if TYPE_CHECKING:
     import random
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Lister
 
 # Where programs look for their service account (serviceaccount.DefaultAPITokenMountPath).
@@ -27,17 +27,17 @@ _TOKEN_SECONDS: Final = 3607
 _SUFFIX_LENGTH: Final = 5
 
 
-def admit_pod(pod: Obj, lister: Lister, rng: random.Random) -> None:
+def admit_pod(pod: Object, lister: Lister, rng: random.Random) -> None:
     """Check and complete a new pod in place.  StatusError 403."""
     _admit(pod, lister, rng, from_secret=False)
 
 
-def admit_pod_with_secret(pod: Obj, lister: Lister, rng: random.Random) -> None:
+def admit_pod_with_secret(pod: Object, lister: Lister, rng: random.Random) -> None:
     """As until 2021, when a service account's token was in a Secret that pods mounted."""
     _admit(pod, lister, rng, from_secret=True)
 
 
-def _admit(pod: Obj, lister: Lister, rng: random.Random, *, from_secret: bool) -> None:
+def _admit(pod: Object, lister: Lister, rng: random.Random, *, from_secret: bool) -> None:
     """Check and complete a new pod in place.  StatusError 403.
 
     The account ``default`` is taken for granted: a controller makes it in every namespace.
@@ -62,7 +62,7 @@ def _admit(pod: Obj, lister: Lister, rng: random.Random, *, from_secret: bool) -
         _set_priority(pod, lister)
 
 
-def _take_runtime_class(pod: Obj, lister: Lister) -> None:
+def _take_runtime_class(pod: Object, lister: Lister) -> None:
     """What the pod's RuntimeClass adds; StatusError 403 if there is none of that name."""
     spec, wanted = pod["spec"], pod["spec"].get("runtimeClassName")
     if not wanted:
@@ -82,7 +82,7 @@ def _take_runtime_class(pod: Obj, lister: Lister) -> None:
         spec["tolerations"] = [*known, *more]
 
 
-def _set_priority(pod: Obj, lister: Lister) -> None:
+def _set_priority(pod: Object, lister: Lister) -> None:
     """The priority of the pod's class, or of the default one."""
     spec, name = pod["spec"], name_of(pod)
     wanted = spec.get("priorityClassName")
@@ -112,14 +112,16 @@ def _set_priority(pod: Obj, lister: Lister) -> None:
     spec |= found
 
 
-def _token_secret(account: Obj | None) -> str | None:
+def _token_secret(account: Object | None) -> str | None:
     """The Secret with an account's token; None until a controller has made it."""
     names = [str(secret.get("name")) for secret in items(account, "secrets")]
     prefix = f"{name_of(account or {})}-token-"
     return next((name for name in names if name.startswith(prefix)), None)
 
 
-def _mount_token(pod: Obj, account: Obj | None, secret: str | None, rng: random.Random) -> None:
+def _mount_token(
+    pod: Object, account: Object | None, secret: str | None, rng: random.Random
+) -> None:
     """Give every container its account's token, the cluster's CA and the namespace."""
     spec = pod["spec"]
     wanted = spec.get("automountServiceAccountToken")

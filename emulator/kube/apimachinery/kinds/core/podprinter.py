@@ -18,7 +18,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.apimachinery.times import human_duration, parse_rfc3339
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 class _PodState:
@@ -26,7 +26,7 @@ class _PodState:
 
     __slots__ = ("_of_sidecars", "last_restart", "ready", "reason", "restarts")
 
-    def __init__(self, obj: Obj) -> None:
+    def __init__(self, obj: Object) -> None:
         status = obj.get("status") or {}
         self.reason = str(status.get("reason") or status.get("phase") or "")
         self.restarts = 0
@@ -49,7 +49,7 @@ class _PodState:
             elif status.get("phase") not in ("Succeeded", "Failed"):
                 self.reason = "Terminating"
 
-    def _count(self, container: Obj, *, sidecar: bool = False) -> None:
+    def _count(self, container: Object, *, sidecar: bool = False) -> None:
         restarts = container.get("restartCount") or 0
         self.restarts += restarts
         finished = parse_rfc3339(dig(container, "lastState", "terminated", "finishedAt"))
@@ -61,7 +61,7 @@ class _PodState:
                 last = max(finished, last or finished)
             self._of_sidecars = (known + restarts, last)
 
-    def _init_containers(self, obj: Obj, status: Obj) -> bool:
+    def _init_containers(self, obj: Object, status: Object) -> bool:
         sidecars = {
             c.get("name")
             for c in items(obj, "spec", "initContainers")
@@ -87,7 +87,7 @@ class _PodState:
             return True
         return False
 
-    def _containers(self, obj: Obj, status: Obj) -> None:
+    def _containers(self, obj: Object, status: Object) -> None:
         # Once the pod is initialized, restarts of init containers do not count, except sidecars.
         self.restarts, self.last_restart = self._of_sidecars
         running = False
@@ -106,7 +106,7 @@ class _PodState:
             self.reason = "Running" if is_true(obj, "Ready") else "NotReady"
 
 
-def _terminated_words(state: Obj) -> str:
+def _terminated_words(state: Object) -> str:
     if state.get("reason"):
         return str(state["reason"])
     if state.get("signal"):
@@ -114,7 +114,7 @@ def _terminated_words(state: Obj) -> str:
     return f"ExitCode:{state.get('exitCode', 0)}"
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     state = _PodState(obj)
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     sidecars = [c for c in spec.get("initContainers") or [] if c.get("restartPolicy") == "Always"]

@@ -10,10 +10,10 @@ from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     holder = {"spec": {"template": obj.get("template") or {}}}
     labels = format_labels(dig(obj, "template", "metadata", "labels"))
     return [name_of(obj), *containers_and_images(holder), labels]

@@ -21,10 +21,10 @@ from podwire.emulator.kube.apimachinery.resources import ALL, SCALE, STATUS, Res
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     """Selector and labels follow the template."""
     spec = sub(obj, "spec")
     set_template_defaults(spec)
@@ -38,7 +38,7 @@ def _set_defaults(obj: Obj) -> None:
             meta["labels"] = dict(labels)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = validate_not_negative(spec, "replicas", "minReadySeconds")
     if not spec.get("selector"):
@@ -47,7 +47,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out + validate_selected_template({**spec, "selector": selector})
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [*replica_cells(obj, now), format_labels(dig(obj, "spec", "selector"))]
 
 

@@ -13,10 +13,10 @@ from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     hard, used = dig(obj, "status", "hard") or {}, dig(obj, "status", "used") or {}
     requests: list[str] = []
     limits: list[str] = []

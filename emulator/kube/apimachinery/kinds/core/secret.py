@@ -17,7 +17,7 @@ from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _NEEDED: Final = {
     "kubernetes.io/dockercfg": (".dockercfg",),
@@ -28,7 +28,7 @@ _NEEDED: Final = {
 _OF_REGISTRIES: Final = ("kubernetes.io/dockercfg", "kubernetes.io/dockerconfigjson")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     """``stringData`` is written into ``data``."""
     if not obj.get("type"):
         obj["type"] = "Opaque"
@@ -39,7 +39,7 @@ def _set_defaults(obj: Obj) -> None:
             data[key] = base64.b64encode(str(value).encode()).decode()
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     """Secrets of a known type have what that type is read for."""
     data, kind = obj.get("data") or {}, str(obj.get("type"))
     out = validate_data(obj)
@@ -68,7 +68,7 @@ def _validate_json(encoded: str, where: str) -> list[FieldError]:
     return [fe.invalid(where, "<secret contents redacted>", text)]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), obj.get("type", ""), len(obj.get("data") or {}), age_of(obj, now)]
 
 

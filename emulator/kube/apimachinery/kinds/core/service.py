@@ -36,7 +36,7 @@ from podwire.emulator.kube.apimachinery.objects import (
 from podwire.emulator.kube.apimachinery.resources import ALL, STATUS, ResourceType, Strategy, proxy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 # Fields that are stored even if they are empty, zero or false.
@@ -46,7 +46,7 @@ _KEPT: Final = (
 )  # fmt: skip
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     spec = sub(obj, "spec")
     omit_empty_metadata(obj)
     omit_empty(spec, _KEPT)
@@ -76,14 +76,14 @@ def _set_defaults(obj: Obj) -> None:
     sub(sub(obj, "status"), "loadBalancer")
 
 
-def _prepare_for_update(new: Obj, old: Obj) -> None:
+def _prepare_for_update(new: Object, old: Object) -> None:
     _set_defaults(new)
     carry_over(new["spec"], old.get("spec") or {})
     if new["spec"]["type"] != "LoadBalancer":
         new["status"]["loadBalancer"] = {}
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     spec = obj.get("spec") or {}
     kind = spec.get("type") or "ClusterIP"
     ips = spec.get("clusterIPs") or ([spec["clusterIP"]] if spec.get("clusterIP") else [])
@@ -104,7 +104,7 @@ def _row(obj: Obj, now: float) -> list[Any]:
     ]
 
 
-def _external_ip(obj: Obj, kind: str) -> str:
+def _external_ip(obj: Object, kind: str) -> str:
     external = [str(ip) for ip in items(obj, "spec", "externalIPs")]
     if kind == "ExternalName":
         return str(dig(obj, "spec", "externalName") or "")
@@ -113,7 +113,7 @@ def _external_ip(obj: Obj, kind: str) -> str:
     return ",".join(external) or "<none>"
 
 
-def _advise(obj: Obj) -> list[str]:
+def _advise(obj: Object) -> list[str]:
     """Fields that have no effect on this Service."""
     spec = obj.get("spec") or {}
     is_external = spec.get("type") == "ExternalName"

@@ -14,10 +14,10 @@ from podwire.emulator.kube.apimachinery.resources import (
 )
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), len(obj.get("secrets") or []), age_of(obj, now)]
 
 

@@ -16,7 +16,7 @@ from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _FAMILIES: Final = ("IPv4", "IPv6")
 _POLICIES: Final = ("PreferDualStack", "RequireDualStack", "SingleStack")
@@ -25,7 +25,7 @@ _DECISIVE: Final = ("type", "clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPo
 _POLICY: Final = "spec.ipFamilyPolicy"
 
 
-def complete_families(new: Obj, old: Obj | None) -> list[FieldError]:
+def complete_families(new: Object, old: Object | None) -> list[FieldError]:
     """Complete ``clusterIPs``, ``ipFamilies`` and ``ipFamilyPolicy`` in place, or reject them."""
     spec, had = new["spec"], dig(old, "spec") or {}
     if old is None and "clusterIP" in spec:
@@ -63,12 +63,12 @@ def _family(text: str) -> str:
     return "" if ip is None else f"IPv{ip_version(ip)}"
 
 
-def _invalid(spec: Obj, text: str, index: int | None = None) -> FieldError:
+def _invalid(spec: Object, text: str, index: int | None = None) -> FieldError:
     where = "spec.clusterIPs" if index is None else f"spec.clusterIPs[{index}]"
     return fe.invalid(where, fe.Text(string_list(spec["clusterIPs"])), text)
 
 
-def _validate_addresses(spec: Obj, had: Obj) -> list[FieldError]:
+def _validate_addresses(spec: Object, had: Object) -> list[FieldError]:
     own, ips, out = spec.get("clusterIP"), items(spec, "clusterIPs"), []
     if not ips:
         return [fe.required("spec.clusterIPs")] if own else []
@@ -101,7 +101,7 @@ def _validate_addresses(spec: Obj, had: Obj) -> list[FieldError]:
     ]
 
 
-def _validate_families(spec: Obj) -> list[FieldError]:
+def _validate_families(spec: Object) -> list[FieldError]:
     families, out = items(spec, "ipFamilies"), []
     for i, family in enumerate(families):
         if family not in _FAMILIES:
@@ -113,7 +113,7 @@ def _validate_families(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _match_policy(spec: Obj, had: Obj) -> list[FieldError]:
+def _match_policy(spec: Object, had: Object) -> list[FieldError]:
     """Two families need a policy that allows them, and only SingleStack gives up the second."""
     policy, out = spec["ipFamilyPolicy"], []
     families, before = items(spec, "ipFamilies"), items(had, "ipFamilies")

@@ -11,18 +11,18 @@ from podwire.emulator.kube.apimachinery.kinds.core.validation.services import (
 from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _has_address(spec: Obj) -> bool:
+def _has_address(spec: Object) -> bool:
     return spec.get("type") != "ExternalName"
 
 
-def _has_node_ports(spec: Obj) -> bool:
+def _has_node_ports(spec: Object) -> bool:
     return spec.get("type") in ("LoadBalancer", "NodePort")
 
 
-def _is_balanced(spec: Obj) -> bool:
+def _is_balanced(spec: Object) -> bool:
     return spec.get("type") == "LoadBalancer"
 
 
@@ -38,7 +38,7 @@ _DEPENDENT: Final = (
 )
 
 
-def carry_over(spec: Obj, had: Obj) -> None:
+def carry_over(spec: Object, had: Object) -> None:
     """Keep the allocated values that an update leaves out, and drop what no longer applies.
 
     What the same write changes is the user's, and left to validation.
@@ -54,7 +54,7 @@ def carry_over(spec: Obj, had: Obj) -> None:
             port.pop("nodePort", None)
 
 
-def _keep_addresses(spec: Obj, had: Obj) -> None:
+def _keep_addresses(spec: Object, had: Object) -> None:
     before = items(had, "clusterIPs")
     is_kept = _has_address(had) and _has_address(spec)
     if is_kept and had.get("clusterIP"):
@@ -68,11 +68,11 @@ def _keep_addresses(spec: Obj, had: Obj) -> None:
             spec["clusterIPs"] = [spec["clusterIP"]]
 
 
-def _used(spec: Obj) -> set[int]:
+def _used(spec: Object) -> set[int]:
     return {port["nodePort"] for port in items(spec, "ports") if port.get("nodePort")}
 
 
-def _keep_node_ports(spec: Obj, had: Obj) -> None:
+def _keep_node_ports(spec: Object, had: Object) -> None:
     if has_health_check(had) and has_health_check(spec) and had.get("healthCheckNodePort"):
         spec.setdefault("healthCheckNodePort", had["healthCheckNodePort"])
     if all(

@@ -26,7 +26,7 @@ from podwire.emulator.net.addr import ip_version
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 _ADDRESS_TYPES: Final = ("FQDN", "IPv4", "IPv6")
@@ -42,7 +42,7 @@ _MAX_HINTS: Final = 8
 _HINTS: Final = (("forZones", label_value), ("forNodes", dns1123_subdomain))
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     omit_empty(obj, _KEPT)
     for port in items(obj, "ports"):
         set_default(port, "name", "")
@@ -60,7 +60,7 @@ def _set_defaults(obj: Obj) -> None:
         obj.setdefault(key, None)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     kind, endpoints, out = obj.get("addressType") or "", items(obj, "endpoints"), []
     if not kind:
         out.append(fe.required("addressType"))
@@ -74,7 +74,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out + _validate_ports(items(obj, "ports"))
 
 
-def _validate_endpoint(endpoint: Obj, kind: str, where: str) -> list[FieldError]:
+def _validate_endpoint(endpoint: Object, kind: str, where: str) -> list[FieldError]:
     addresses, at, out = items(endpoint, "addresses"), f"{where}.addresses", []
     if not addresses:
         out.append(fe.required(at, "must contain at least 1 address"))
@@ -115,7 +115,7 @@ def _domain(text: str) -> list[str]:
     return [each for label in name.split(".") for each in dns1123_label(label)]
 
 
-def _validate_ports(ports: list[Obj]) -> list[FieldError]:
+def _validate_ports(ports: list[Object]) -> list[FieldError]:
     """Upstream accepts any number as a port."""
     if len(ports) > _MAX_PORTS:
         return [fe.too_many("ports", len(ports), _MAX_PORTS)]
@@ -135,7 +135,7 @@ def _validate_ports(ports: list[Obj]) -> list[FieldError]:
     return out
 
 
-def _advise(obj: Obj) -> list[str]:
+def _advise(obj: Object) -> list[str]:
     return [
         f"ports[{i}].port: {text}; this port gets no traffic"
         for i, port in enumerate(items(obj, "ports"))
@@ -143,7 +143,7 @@ def _advise(obj: Obj) -> list[str]:
     ]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     ports = [
         str(p.get("name", "*")) if p.get("port") is None else str(p["port"])
         for p in items(obj, "ports")

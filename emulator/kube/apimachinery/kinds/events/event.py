@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.kube.apimachinery.kinds.core import event
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # core/v1 name → events.k8s.io/v1 name
 _FIELDS: Final = {
@@ -22,13 +22,13 @@ _FIELDS: Final = {
 _BACK: Final = {new: old for old, new in _FIELDS.items()}
 
 
-def _to_core(obj: Obj) -> Obj:
+def _to_core(obj: Object) -> Object:
     out = {_BACK.get(k, k): v for k, v in obj.items()}
     out["apiVersion"] = "v1"
     return out
 
 
-def _from_core(obj: Obj) -> Obj:
+def _from_core(obj: Object) -> Object:
     out = {_FIELDS.get(k, k): v for k, v in obj.items()}
     out["apiVersion"] = "events.k8s.io/v1"
     return out

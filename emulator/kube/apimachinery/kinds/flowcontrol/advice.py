@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def advise(obj: Obj) -> list[str]:
+def advise(obj: Object) -> list[str]:
     """That it has no effect."""
     return [f"API Priority and Fairness is not emulated: this {obj['kind']} is only stored"]

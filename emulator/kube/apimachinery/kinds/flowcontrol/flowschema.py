@@ -27,7 +27,7 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _DEFAULT_PRECEDENCE: Final = 1000
 _MAX_PRECEDENCE: Final = 10000
@@ -39,14 +39,14 @@ _VERBS: Final = (
 )  # fmt: skip
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     omit_empty_metadata(obj)
     spec = sub(obj, "spec")
     omit_empty(spec)
     spec.setdefault("matchingPrecedence", _DEFAULT_PRECEDENCE)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec, out = obj["spec"], []
     precedence, where = spec["matchingPrecedence"], "spec.matchingPrecedence"
     if not 0 < precedence <= _MAX_PRECEDENCE:
@@ -69,7 +69,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_rule(rule: Obj, where: str) -> list[FieldError]:
+def _validate_rule(rule: Object, where: str) -> list[FieldError]:
     out = [] if rule.get("subjects") else [fe.required(f"{where}.subjects")]
     for i, subject in enumerate(items(rule, "subjects")):
         out += _validate_subject(subject, f"{where}.subjects[{i}]")
@@ -91,7 +91,7 @@ def _validate_rule(rule: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _validate_lists(rule: Obj, where: str, *keys: str) -> list[FieldError]:
+def _validate_lists(rule: Object, where: str, *keys: str) -> list[FieldError]:
     """Each list has values, or only a wildcard."""
     out: list[FieldError] = []
     for key in keys:
@@ -114,7 +114,7 @@ def _url_path(path: str) -> list[str]:
     return ["may have a wildcard only as its suffix '/*'"] if "*" in path.removesuffix("/*") else []
 
 
-def _validate_subject(subject: Obj, where: str) -> list[FieldError]:
+def _validate_subject(subject: Object, where: str) -> list[FieldError]:
     kind = subject.get("kind") or ""
     if kind not in _SUBJECTS:
         return [fe.not_supported(f"{where}.kind", kind, tuple(_SUBJECTS))]
@@ -138,7 +138,7 @@ def _validate_subject(subject: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     conditions = items(obj, "status", "conditions")
     return [
         name_of(obj),

@@ -19,7 +19,7 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # A level's type, and its default number of shares.
 _SHARES: Final = {"Exempt": 0, "Limited": 30}
@@ -30,7 +30,7 @@ _MAX_QUEUES: Final = 10_000_000
 _HASH_BITS: Final = 60
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     omit_empty_metadata(obj)
     spec = sub(obj, "spec")
     for kind, shares in _SHARES.items():
@@ -41,7 +41,7 @@ def _set_defaults(obj: Obj) -> None:
         queuing.update({key: value for key, value in _QUEUING.items() if not queuing.get(key)})
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec, out = obj["spec"], []
     kind = spec.get("type") or ""
     if (kind == "Exempt") != (name_of(obj) == "exempt"):
@@ -68,7 +68,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_response(response: Obj, where: str) -> list[FieldError]:
+def _validate_response(response: Object, where: str) -> list[FieldError]:
     kind, queuing, at = response.get("type") or "", response.get("queuing"), f"{where}.queuing"
     if kind not in _RESPONSES:
         return [fe.not_supported(f"{where}.type", kind, _RESPONSES)]
@@ -87,7 +87,7 @@ def _validate_response(response: Obj, where: str) -> list[FieldError]:
     return [fe.invalid(f"{at}.{key}", queuing[key], text) for key, text in wrong.items()]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     limited = dig(obj, "spec", "limited") or {}
     queuing = dig(limited, "limitResponse", "queuing") or {}
     return [

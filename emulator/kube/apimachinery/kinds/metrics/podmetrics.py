@@ -11,10 +11,10 @@ from podwire.emulator.kube.apimachinery.quantity import parse, written
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     def total(resource: str, like: str) -> str:
         used = [dig(container, "usage", resource) for container in items(obj, "containers")]
         return written(sum(map(parse, used), Fraction(0)), like)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     import random
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Lister
 
 _MAX_HOSTS: Final = 3
@@ -32,7 +32,7 @@ _CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 _IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     omit_empty(obj, ("apiGroup", "ingressClassName", "pathType"))
     paths = (path for rule in items(obj, "spec", "rules") for path in items(rule, "http", "paths"))
     for backend in (dig(obj, "spec", "defaultBackend"), *(path.get("backend") for path in paths)):
@@ -41,7 +41,7 @@ def _set_defaults(obj: Obj) -> None:
     sub(sub(obj, "status"), "loadBalancer")
 
 
-def _validate_create(obj: Obj) -> list[FieldError]:
+def _validate_create(obj: Object) -> list[FieldError]:
     """The class must not be given twice; what was stored so may stay."""
     named = (dig(obj, "metadata", "annotations") or {}).get(_CLASS_ANNOTATION)
     wanted = dig(obj, "spec", "ingressClassName")
@@ -51,7 +51,7 @@ def _validate_create(obj: Obj) -> list[FieldError]:
     return [fe.invalid(f"annotations.{_CLASS_ANNOTATION}", named, text)]
 
 
-def _admit(obj: Obj, lister: Lister, _: random.Random) -> None:
+def _admit(obj: Object, lister: Lister, _: random.Random) -> None:
     """Name the default class, as the admission plug-in DefaultIngressClass does."""
     annotations = dig(obj, "metadata", "annotations") or {}
     if dig(obj, "spec", "ingressClassName") is not None or _CLASS_ANNOTATION in annotations:
@@ -68,7 +68,7 @@ def _admit(obj: Obj, lister: Lister, _: random.Random) -> None:
         obj["spec"]["ingressClassName"] = name_of(defaults[0])
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     rules = items(obj, "spec", "rules")
     ports = "80, 443" if items(obj, "spec", "tls") else "80"
     return [
@@ -93,7 +93,7 @@ def _hosts(hosts: list[str]) -> str:
     return f"{text} + {len(hosts) - _MAX_HOSTS} more..." if more else text
 
 
-def _advise(obj: Obj) -> list[str]:
+def _advise(obj: Object) -> list[str]:
     old = "kubernetes.io/ingress.class"
     if old not in (dig(obj, "metadata", "annotations") or {}):
         return []

@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 # maxLenIngressClassController
@@ -21,13 +21,13 @@ _MAX_CONTROLLER: Final = 250
 _SCOPES: Final = ("Cluster", "Namespace")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     parameters = dig(obj, "spec", "parameters")
     if isinstance(parameters, dict):
         set_default(parameters, "scope", "Cluster")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     controller = str(dig(obj, "spec", "controller") or "")
     field = "spec.controller"
     out: list[FieldError] = []
@@ -48,7 +48,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_scope(parameters: Obj, where: str) -> list[FieldError]:
+def _validate_scope(parameters: Object, where: str) -> list[FieldError]:
     scope, namespace = parameters.get("scope"), parameters.get("namespace")
     if scope not in _SCOPES:
         return [fe.not_supported(f"{where}.scope", scope, _SCOPES)]
@@ -60,7 +60,7 @@ def _validate_scope(parameters: Obj, where: str) -> list[FieldError]:
     return fe.checked(f"{where}.namespace", namespace, dns1123_label)
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     parameters = dig(obj, "spec", "parameters")
     shown = "<none>"
     if isinstance(parameters, dict):

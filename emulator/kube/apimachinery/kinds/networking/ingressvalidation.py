@@ -19,7 +19,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _PATH_TYPES: Final = ("Exact", "ImplementationSpecific", "Prefix")
 _NOT_IN_PATHS: Final = ("//", "/./", "/../", "%2f", "%2F")
@@ -28,7 +28,7 @@ _WILDCARD: Final = r"\*\." + SUBDOMAIN_PATTERN
 _WILDCARD_RE: Final = re.compile(_WILDCARD)
 
 
-def validate_ingress(obj: Obj) -> list[FieldError]:
+def validate_ingress(obj: Object) -> list[FieldError]:
     """Everything below ``spec``."""
     spec = obj.get("spec") or {}
     out: list[FieldError] = []
@@ -65,7 +65,7 @@ def _host(host: str) -> list[str]:
     ]
 
 
-def _rule(rule: Obj, where: str) -> list[FieldError]:
+def _rule(rule: Object, where: str) -> list[FieldError]:
     out: list[FieldError] = []
     host = str(rule.get("host") or "")
     if host:
@@ -83,7 +83,7 @@ def _rule(rule: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _path(path: Obj, where: str) -> list[FieldError]:
+def _path(path: Object, where: str) -> list[FieldError]:
     kind, text = path.get("pathType"), str(path.get("path") or "")
     if kind is None:
         return [fe.required(f"{where}.pathType", "pathType must be specified")]
@@ -99,7 +99,7 @@ def _path(path: Obj, where: str) -> list[FieldError]:
     return out + _backend(path.get("backend") or {}, f"{where}.backend")
 
 
-def _backend(backend: Obj, where: str) -> list[FieldError]:
+def _backend(backend: Object, where: str) -> list[FieldError]:
     service, resource = backend.get("service"), backend.get("resource")
     if service is not None and resource is not None:
         return [fe.invalid(where, "", "cannot set both resource and service backends")]
@@ -125,7 +125,7 @@ def _backend(backend: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def validate_reference(reference: Obj, where: str) -> list[FieldError]:
+def validate_reference(reference: Object, where: str) -> list[FieldError]:
     """A reference to an object of any kind (validateIngressTypedLocalObjectReference)."""
     out: list[FieldError] = []
     if reference.get("apiGroup") is not None:

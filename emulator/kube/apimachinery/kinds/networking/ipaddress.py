@@ -13,13 +13,13 @@ from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _MANAGED_BY: Final = "ipaddress.kubernetes.io/managed-by"
 _ALLOCATOR: Final = "ipallocator.k8s.io"
 
 
-def of_service(address: str, service: Obj, uid: str, created: str) -> Obj:
+def of_service(address: str, service: Object, uid: str, created: str) -> Object:
     """Return the IPAddress of a cluster IP, ready to store: a valid Service makes it valid."""
     labels = {"ipaddress.kubernetes.io/ip-family": "IPv4", _MANAGED_BY: _ALLOCATOR}
     parent = {"resource": "services", "namespace": namespace_of(service), "name": name_of(service)}
@@ -31,12 +31,12 @@ def of_service(address: str, service: Obj, uid: str, created: str) -> Obj:
     }
 
 
-def is_allocated(obj: Obj) -> bool:
+def is_allocated(obj: Object) -> bool:
     """Whether the API server manages it; others belong to whoever created them."""
     return bool(dig(obj, "metadata", "labels", _MANAGED_BY) == _ALLOCATOR)
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     parent, where = dig(obj, "spec", "parentRef"), "spec.parentRef"
     if parent is None:
         return [fe.required(where)]
@@ -51,7 +51,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     parent = dig(obj, "spec", "parentRef") or {}
     resource = ".".join(filter(None, (parent.get("resource"), parent.get("group")))).lower()
     parts = (resource, parent.get("namespace"), parent.get("name"))

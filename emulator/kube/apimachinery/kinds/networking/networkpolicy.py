@@ -23,14 +23,14 @@ from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _POLICY_TYPES: Final = ("Ingress", "Egress")
 # Fields that are stored even if they are empty or zero.
 _KEPT: Final = ("endPort", "port", "protocol")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     omit_empty(obj, _KEPT)
     spec = sub(obj, "spec")
     sub(spec, "podSelector")
@@ -43,7 +43,7 @@ def _set_defaults(obj: Obj) -> None:
             disambiguate(peer.get("ipBlock") or {}, "cidr", "except")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out = validate_label_selector(spec.get("podSelector") or {}, "spec.podSelector")
     for direction, peers in (("ingress", "from"), ("egress", "to")):
@@ -67,7 +67,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_port(port: Obj, where: str) -> list[FieldError]:
+def _validate_port(port: Object, where: str) -> list[FieldError]:
     out: list[FieldError] = []
     if port.get("protocol") is not None and port["protocol"] not in PROTOCOLS:
         out.append(fe.not_supported(f"{where}.protocol", port["protocol"], PROTOCOLS))
@@ -90,7 +90,7 @@ def _validate_port(port: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _validate_peer(peer: Obj, where: str) -> list[FieldError]:
+def _validate_peer(peer: Object, where: str) -> list[FieldError]:
     out: list[FieldError] = []
     given = [
         name
@@ -109,7 +109,7 @@ def _validate_peer(peer: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _validate_block(block: Obj, where: str) -> list[FieldError]:
+def _validate_block(block: Object, where: str) -> list[FieldError]:
     cidr = block.get("cidr") or ""
     if not cidr:
         return [fe.required(f"{where}.cidr")]
@@ -127,7 +127,7 @@ def _validate_block(block: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), format_label_selector(dig(obj, "spec", "podSelector")), age_of(obj, now)]
 
 

@@ -15,18 +15,18 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 DEFAULT: Final = "kubernetes"
 
 
-def ready_status(since: str) -> Obj:
+def ready_status(since: str) -> Object:
     """The status of the default ServiceCIDR."""
     ready = {"type": "Ready", "status": "True", "lastTransitionTime": since, "reason": ""}
     return {"conditions": [{**ready, "message": "Kubernetes default Service CIDR is ready"}]}
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     cidrs = items(obj, "spec", "cidrs")
     if not cidrs:
         return [fe.required("spec.cidrs", "at least one CIDR required")]
@@ -42,7 +42,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     """Only a range of the other family may be added."""
     after, before = items(new, "spec", "cidrs"), items(old, "spec", "cidrs")
     if not len(before) <= len(after) <= 2:
@@ -56,7 +56,7 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     ]
 
 
-def _advise(obj: Obj) -> list[str]:
+def _advise(obj: Object) -> list[str]:
     if name_of(obj) == DEFAULT:
         return []
     return [
@@ -65,7 +65,7 @@ def _advise(obj: Obj) -> list[str]:
     ]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), ",".join(items(obj, "spec", "cidrs")), age_of(obj, now)]
 
 

@@ -12,14 +12,14 @@ from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     return fe.checked("handler", obj.get("handler") or "", dns1123_label)
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [name_of(obj), obj.get("handler") or "", age_of(obj, now)]
 
 

@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _OLD_LABELS: Final = {
     "beta.kubernetes.io/arch": ("1.14", "kubernetes.io/arch"),
@@ -35,18 +35,18 @@ _OLD_ANNOTATIONS: Final = (
 _SURPRISING: Final = "can result in surprising behavior; a DNS label is recommended: "
 
 
-def advise_pod(pod: Obj) -> list[str]:
+def advise_pod(pod: Object) -> list[str]:
     """Warnings about a new pod."""
     return [*_name(pod, "the Pod's hostname, which"), *_advice(pod, "")]
 
 
-def advise_template(obj: Obj) -> list[str]:
+def advise_template(obj: Object) -> list[str]:
     """Warnings about a workload whose ``spec.template`` makes pods."""
     template = dig(obj, "spec", "template") or {}
     return [*_name(obj, "Pod names and hostnames, which"), *_advice(template, "spec.template.")]
 
 
-def _name(obj: Obj, use: str) -> Iterator[str]:
+def _name(obj: Object, use: str) -> Iterator[str]:
     if wrong := dns1123_label(name_of(obj)):
         yield f"metadata.name: this is used in {use} {_SURPRISING}[{' '.join(wrong)}]"
 
@@ -59,7 +59,7 @@ def _old_label(label: Any) -> str:
     return f'deprecated since v{version}; use "{new}" instead'
 
 
-def _advice(pod: Obj, prefix: str) -> Iterator[str]:
+def _advice(pod: Object, prefix: str) -> Iterator[str]:
     spec, at = pod.get("spec") or {}, f"{prefix}spec"
     for label in sorted(spec.get("nodeSelector") or {}):
         if text := _old_label(label):
@@ -81,14 +81,14 @@ def _advice(pod: Obj, prefix: str) -> Iterator[str]:
                 yield f"{at}.{key}[{i}].{field}: duplicate {kind} {quote(value)}"
             if not value and key == "imagePullSecrets":
                 yield f'{at}.{key}[{i}].{field}: invalid empty name ""'
-    ports: dict[tuple[Any, Any], tuple[str, Obj]] = {}
+    ports: dict[tuple[Any, Any], tuple[str, Object]] = {}
     for key in ("initContainers", "containers"):
         for i, container in enumerate(items(spec, key)):
             yield from _of_container(container, f"{at}.{key}[{i}]", ports)
 
 
 def _of_container(
-    container: Obj, at: str, ports: dict[tuple[Any, Any], tuple[str, Obj]]
+    container: Object, at: str, ports: dict[tuple[Any, Any], tuple[str, Object]]
 ) -> Iterator[str]:
     """``ports`` are those of the containers before it."""
     for part in ("limits", "requests"):

@@ -31,14 +31,14 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")
 _MESSAGE_POLICIES = ("File", "FallbackToLogsOnError")
 _PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")
 
 
-def validate_containers(spec: Obj, key: str, field: str, names: set[str]) -> list[FieldError]:
+def validate_containers(spec: Object, key: str, field: str, names: set[str]) -> list[FieldError]:
     """The containers at ``key`` of a pod's spec; ``names`` are those taken so far."""
     out: list[FieldError] = []
     volumes = [v.get("name") for v in items(spec, "volumes")]
@@ -84,7 +84,7 @@ def validate_containers(spec: Obj, key: str, field: str, names: set[str]) -> lis
     return out
 
 
-def _validate_mounts(mounts: list[Obj], volumes: list[Any], field: str) -> list[FieldError]:
+def _validate_mounts(mounts: list[Object], volumes: list[Any], field: str) -> list[FieldError]:
     out: list[FieldError] = []
     paths: list[str] = []
     for i, mount in enumerate(mounts):
@@ -112,7 +112,7 @@ def _validate_mounts(mounts: list[Obj], volumes: list[Any], field: str) -> list[
     return out
 
 
-def _validate_ports(ports: list[Obj], field: str, *, host_network: bool) -> list[FieldError]:
+def _validate_ports(ports: list[Object], field: str, *, host_network: bool) -> list[FieldError]:
     out: list[FieldError] = []
     names: list[str] = []
     for i, port in enumerate(ports):
@@ -162,7 +162,7 @@ def _validate_resources(value: Any, field: str) -> list[FieldError]:
     return out
 
 
-def validate_host_ports(containers: list[Obj], field: str) -> list[FieldError]:
+def validate_host_ports(containers: list[Object], field: str) -> list[FieldError]:
     """Every port of the node can be had once."""
     out: list[FieldError] = []
     taken: set[str] = set()

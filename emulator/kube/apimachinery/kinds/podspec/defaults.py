@@ -8,7 +8,7 @@ from podwire.emulator.kube.apimachinery.kinds.addresses import disambiguate
 from podwire.emulator.kube.apimachinery.objects import dig, omit_empty, set_default, sub
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 _OPTIONAL = ("hostAliases", "hostIPC", "hostNetwork", "hostPID", "hostname", "subdomain")
@@ -16,7 +16,7 @@ _MODE_0644 = 420
 _DEFAULT_MODES = ("configMap", "secret", "downwardAPI", "projected")
 
 
-def _handler(handler: Obj) -> None:
+def _handler(handler: Object) -> None:
     http = handler.get("httpGet")
     if isinstance(http, dict):
         if not http.get("path"):
@@ -27,7 +27,7 @@ def _handler(handler: Obj) -> None:
         set_default(handler["grpc"], "service", "")
 
 
-def _container(container: Obj, *, host_network: bool) -> None:
+def _container(container: Object, *, host_network: bool) -> None:
     image = str(container.get("image") or "")
     if not container.get("imagePullPolicy"):
         last = image.rsplit("/", 1)[-1]
@@ -65,7 +65,7 @@ def _container(container: Obj, *, host_network: bool) -> None:
             reference["apiVersion"] = "v1"
 
 
-def _normalize_handler(handler: Obj) -> None:
+def _normalize_handler(handler: Object) -> None:
     for kind in ("httpGet", "tcpSocket"):
         if action := handler.get(kind):
             omit_empty(action, ("port",))
@@ -73,7 +73,7 @@ def _normalize_handler(handler: Obj) -> None:
                 set_default(header, "value", "")
 
 
-def normalize_network(spec: Obj) -> None:
+def normalize_network(spec: Object) -> None:
     """Write the network fields of a pod as Go would, in place.
 
     Templates stay as they are: a change would roll out the workloads of a stored cluster again.
@@ -103,7 +103,7 @@ def normalize_network(spec: Obj) -> None:
             context.pop("sysctls", None)
 
 
-def set_pod_spec_defaults(spec: Obj) -> None:
+def set_pod_spec_defaults(spec: Object) -> None:
     """Complete the spec of a pod or of a template in place."""
     for key, value in (
         ("restartPolicy", "Always"),

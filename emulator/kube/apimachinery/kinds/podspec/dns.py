@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # What resolvers take.
 _MAX_SERVERS: Final = 3
@@ -27,7 +27,7 @@ def _search_domain(name: str) -> list[str]:
     return dns1123_subdomain(plain)
 
 
-def validate_dns(spec: Obj, field: str) -> list[FieldError]:
+def validate_dns(spec: Object, field: str) -> list[FieldError]:
     """``dnsPolicy`` and ``dnsConfig`` of a pod."""
     where, config = f"{field}.dnsConfig", spec.get("dnsConfig")
     out: list[FieldError] = []

@@ -9,7 +9,7 @@ from podwire.emulator.kube.apimachinery import fielderrors as fe
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _ENV_SOURCES: Final = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef")
 _ENV_NAME: Final = r"[\x20-\x3c\x3e-\x7e]+"
@@ -29,7 +29,7 @@ _RESOURCES: Final = (
 _MANY_SOURCES = "may not have more than one field specified at a time"
 
 
-def validate_env(entries: list[Obj], field: str) -> list[FieldError]:
+def validate_env(entries: list[Object], field: str) -> list[FieldError]:
     """``env`` of a container."""
     out: list[FieldError] = []
     for i, entry in enumerate(entries):
@@ -47,7 +47,7 @@ def validate_env(entries: list[Obj], field: str) -> list[FieldError]:
     return out
 
 
-def _validate_source(entry: Obj, where: str) -> list[FieldError]:
+def _validate_source(entry: Object, where: str) -> list[FieldError]:
     source = entry.get("valueFrom") or {}
     given = [kind for kind in _ENV_SOURCES if source.get(kind) is not None]
     if entry.get("value") and given:
@@ -69,7 +69,7 @@ def _validate_source(entry: Obj, where: str) -> list[FieldError]:
     return [fe.required(f"{at}.{key}") for key in ("name", "key") if not reference.get(key)]
 
 
-def validate_env_from(entries: list[Obj], field: str) -> list[FieldError]:
+def validate_env_from(entries: list[Object], field: str) -> list[FieldError]:
     """``envFrom`` of a container."""
     out: list[FieldError] = []
     for i, entry in enumerate(entries):
@@ -85,7 +85,9 @@ def validate_env_from(entries: list[Obj], field: str) -> list[FieldError]:
     return out
 
 
-def validate_field_reference(reference: Obj, at: str, known: tuple[str, ...]) -> list[FieldError]:
+def validate_field_reference(
+    reference: Object, at: str, known: tuple[str, ...]
+) -> list[FieldError]:
     """A ``fieldRef``: a path out of ``known``, or one label or annotation."""
     path = reference.get("fieldPath")
     if not path:
@@ -98,7 +100,7 @@ def validate_field_reference(reference: Obj, at: str, known: tuple[str, ...]) ->
     return [fe.invalid(f"{at}.fieldPath", path, text)]
 
 
-def validate_resource_reference(reference: Obj, at: str) -> list[FieldError]:
+def validate_resource_reference(reference: Object, at: str) -> list[FieldError]:
     """A ``resourceFieldRef``."""
     name = reference.get("resource")
     if not name:

@@ -12,7 +12,7 @@ from podwire.emulator.kube.apimachinery.objects import copy_json, items, name_of
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _KEY: Final = "ephemeralContainers"
 _NOT_ALLOWED: Final = "cannot be set for an Ephemeral Container"
@@ -22,9 +22,9 @@ _FIELDS_NOT_ALLOWED: Final = (
 )
 
 
-def update_ephemeral_containers(new: Obj, old: Obj) -> Obj:
+def update_ephemeral_containers(new: Object, old: Object) -> Object:
     """The pod ``old`` with the ephemeral containers of ``new``; raises StatusError 422."""
-    out: Obj = copy_json(old)
+    out: Object = copy_json(old)
     if "managedFields" in new["metadata"]:
         out["metadata"]["managedFields"] = new["metadata"]["managedFields"]
     wanted = items(new, "spec", _KEY)
@@ -39,7 +39,7 @@ def update_ephemeral_containers(new: Obj, old: Obj) -> Obj:
     return out
 
 
-def _validate(spec: Obj) -> list[FieldError]:
+def _validate(spec: Object) -> list[FieldError]:
     main = {str(c.get("name")) for c in items(spec, "containers")}
     names = main | {str(c.get("name")) for c in items(spec, "initContainers")}
     out = validate_containers(spec, _KEY, "spec", names)
@@ -62,7 +62,7 @@ def _validate(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _check_kept(new: list[Obj], old: list[Obj]) -> list[FieldError]:
+def _check_kept(new: list[Object], old: list[Object]) -> list[FieldError]:
     """Those that there are stay, as they are."""
     known = {container.get("name"): container for container in new}
     out = []

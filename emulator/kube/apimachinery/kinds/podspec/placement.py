@@ -11,12 +11,12 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 TAINT_EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 
-def validate_tolerations(entries: list[Obj], field: str) -> list[FieldError]:
+def validate_tolerations(entries: list[Object], field: str) -> list[FieldError]:
     """``tolerations`` of a pod."""
     out: list[FieldError] = []
     for i, each in enumerate(entries):
@@ -45,7 +45,7 @@ def validate_tolerations(entries: list[Obj], field: str) -> list[FieldError]:
     return out
 
 
-def validate_placement(spec: Obj, field: str) -> list[FieldError]:
+def validate_placement(spec: Object, field: str) -> list[FieldError]:
     """``affinity`` and ``topologySpreadConstraints`` of a pod."""
     out: list[FieldError] = []
     base = f"{field}.affinity"
@@ -91,21 +91,21 @@ def validate_placement(spec: Obj, field: str) -> list[FieldError]:
     return out
 
 
-def _validate_weight(each: Obj, at: str) -> list[FieldError]:
+def _validate_weight(each: Object, at: str) -> list[FieldError]:
     weight = each.get("weight") or 0
     if 1 <= weight <= 100:
         return []
     return [fe.invalid(f"{at}.weight", weight, "must be in the range 1-100")]
 
 
-def _validate_node_term(term: Obj, at: str) -> list[FieldError]:
+def _validate_node_term(term: Object, at: str) -> list[FieldError]:
     out: list[FieldError] = []
     for i, each in enumerate(items(term, "matchExpressions")):
         out += validate_requirement(each, f"{at}.matchExpressions[{i}]", compares=True)
     return out
 
 
-def _validate_pod_term(term: Obj, at: str) -> list[FieldError]:
+def _validate_pod_term(term: Object, at: str) -> list[FieldError]:
     if not term.get("topologyKey"):
         return [fe.required(f"{at}.topologyKey", "can not be empty")]
     return []

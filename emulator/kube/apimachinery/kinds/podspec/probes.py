@@ -11,7 +11,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _HANDLERS: Final = ("exec", "httpGet", "tcpSocket", "grpc", "sleep")
 _PROBES: Final = ("livenessProbe", "readinessProbe", "startupProbe")
@@ -21,7 +21,7 @@ _PROBE_NUMBERS: Final = (
 )  # fmt: skip
 
 
-def validate_init_container(container: Obj, where: str) -> list[FieldError]:
+def validate_init_container(container: Object, where: str) -> list[FieldError]:
     """What only an init container is asked for."""
     policy = container.get("restartPolicy")
     if policy == "Always":
@@ -37,7 +37,7 @@ def validate_init_container(container: Obj, where: str) -> list[FieldError]:
     ]
 
 
-def validate_lifecycle(container: Obj, where: str, grace_s: int | None) -> list[FieldError]:
+def validate_lifecycle(container: Object, where: str, grace_s: int | None) -> list[FieldError]:
     """Probes and hooks of a container; ``grace_s`` is how long its pod has to end."""
     out: list[FieldError] = []
     for name in _PROBES:
@@ -72,7 +72,7 @@ def validate_lifecycle(container: Obj, where: str, grace_s: int | None) -> list[
     return out
 
 
-def _validate_handler(section: Obj, field: str) -> list[FieldError]:
+def _validate_handler(section: Object, field: str) -> list[FieldError]:
     """What a probe or a hook does: one of exec, httpGet, tcpSocket, grpc, sleep."""
     given = [kind for kind in _HANDLERS if section.get(kind) is not None]
     if not given:

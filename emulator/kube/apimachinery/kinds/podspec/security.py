@@ -11,7 +11,7 @@ from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _MAX_ID: Final = 2**31 - 1
 _SECCOMP: Final = ("Localhost", "RuntimeDefault", "Unconfined")
@@ -26,7 +26,7 @@ _IPC_SYSCTLS: Final = (
 )
 
 
-def validate_container_security(container: Obj, where: str) -> list[FieldError]:
+def validate_container_security(container: Object, where: str) -> list[FieldError]:
     """``securityContext`` of a container."""
     context = container.get("securityContext")
     if not context:
@@ -43,7 +43,7 @@ def validate_container_security(container: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def validate_pod_security(spec: Obj, field: str) -> list[FieldError]:
+def validate_pod_security(spec: Object, field: str) -> list[FieldError]:
     """``securityContext`` of a pod, and the namespaces that it shares with its node."""
     at = f"{field}.securityContext"
     out: list[FieldError] = []
@@ -82,7 +82,7 @@ def validate_pod_security(spec: Obj, field: str) -> list[FieldError]:
     return out
 
 
-def _validate_ids(context: Obj, at: str) -> list[FieldError]:
+def _validate_ids(context: Object, at: str) -> list[FieldError]:
     numbers: list[tuple[str, Any]] = [
         (f"{at}.{key}", context[key])
         for key in ("fsGroup", "runAsUser", "runAsGroup")
@@ -98,7 +98,7 @@ def _is_id(number: Any) -> bool:
     return isinstance(number, int) and 0 <= number <= _MAX_ID
 
 
-def _validate_seccomp(context: Obj, at: str) -> list[FieldError]:
+def _validate_seccomp(context: Object, at: str) -> list[FieldError]:
     profile = context.get("seccompProfile")
     if profile is None:
         return []

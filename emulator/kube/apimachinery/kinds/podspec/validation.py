@@ -27,7 +27,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 RESTART_POLICIES: Final = ("Always", "OnFailure", "Never")
 _DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
@@ -35,7 +35,7 @@ _SYSTEMS: Final = ("linux", "windows")
 _MAX_INT32: Final = 2**31 - 1
 
 
-def validate_pod_spec(spec: Obj, field: str) -> list[FieldError]:
+def validate_pod_spec(spec: Object, field: str) -> list[FieldError]:
     """A pod's spec or a template's, after defaulting."""
     out = validate_volumes(items(spec, "volumes"), f"{field}.volumes")
     if not items(spec, "containers"):
@@ -77,7 +77,7 @@ def validate_pod_spec(spec: Obj, field: str) -> list[FieldError]:
     return out
 
 
-def _validate_identity(spec: Obj, field: str) -> list[FieldError]:
+def _validate_identity(spec: Object, field: str) -> list[FieldError]:
     out: list[FieldError] = []
     for i, alias in enumerate(items(spec, "hostAliases")):
         at, ip = f"{field}.hostAliases[{i}]", alias.get("ip") or ""

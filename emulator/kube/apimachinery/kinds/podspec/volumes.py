@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 HOST_PATH_TYPES: Final = (
     "", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate",
@@ -28,7 +28,7 @@ HOST_PATH_TYPES: Final = (
 _MAX_MODE: Final = 0o777
 
 
-def validate_volumes(volumes: list[Obj], field: str) -> list[FieldError]:
+def validate_volumes(volumes: list[Object], field: str) -> list[FieldError]:
     """``volumes`` of a pod."""
     out: list[FieldError] = []
     names: list[str] = []
@@ -45,7 +45,7 @@ def validate_volumes(volumes: list[Obj], field: str) -> list[FieldError]:
     return out
 
 
-def _validate_source(volume: Obj, where: str) -> list[FieldError]:
+def _validate_source(volume: Object, where: str) -> list[FieldError]:
     kinds = [key for key, value in volume.items() if key != "name" and value is not None]
     out = [
         fe.forbidden(f"{where}.{kind}", "may not specify more than 1 volume type")
@@ -80,7 +80,7 @@ def _validate_source(volume: Obj, where: str) -> list[FieldError]:
     return out
 
 
-def _validate_claim_template(template: Obj | None, at: str) -> list[FieldError]:
+def _validate_claim_template(template: Object | None, at: str) -> list[FieldError]:
     if template is None:
         return [fe.required(f"{at}.volumeClaimTemplate")]
     where, meta = f"{at}.volumeClaimTemplate", template.get("metadata") or {}
@@ -92,7 +92,7 @@ def _validate_claim_template(template: Obj | None, at: str) -> list[FieldError]:
     return out + validate_claim_spec(template.get("spec") or {}, f"{where}.spec")
 
 
-def _validate_files(kind: str, section: Obj, at: str, name_key: str) -> list[FieldError]:
+def _validate_files(kind: str, section: Object, at: str, name_key: str) -> list[FieldError]:
     out: list[FieldError] = []
     entries = items(section, "items")
     for i, entry in enumerate(entries):
@@ -132,7 +132,7 @@ def _validate_files(kind: str, section: Obj, at: str, name_key: str) -> list[Fie
     return out
 
 
-def _check_mode(section: Obj, key: str, at: str) -> list[FieldError]:
+def _check_mode(section: Object, key: str, at: str) -> list[FieldError]:
     mode = section.get(key)
     if mode is None or 0 <= mode <= _MAX_MODE:
         return []
@@ -140,5 +140,5 @@ def _check_mode(section: Obj, key: str, at: str) -> list[FieldError]:
     return [fe.invalid(f"{at}.{key}", mode, text)]
 
 
-def _paths(section: Obj, at: str, check: Callable[[str], list[str]]) -> list[FieldError]:
+def _paths(section: Object, at: str, check: Callable[[str], list[str]]) -> list[FieldError]:
     return fe.checked(f"{at}.path", section.get("path") or "", check)

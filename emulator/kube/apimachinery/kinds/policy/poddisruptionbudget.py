@@ -13,12 +13,12 @@ from podwire.emulator.kube.apimachinery.resources import STATUS, ResourceType, S
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _POLICIES: Final = ("AlwaysAllow", "IfHealthyBudget")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     spec = obj.get("spec") or {}
     out: list[FieldError] = []
     bounds = [field for field in ("minAvailable", "maxUnavailable") if spec.get(field) is not None]
@@ -36,7 +36,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     def bound(field: str) -> str:
         value = dig(obj, "spec", field)
         return "N/A" if value is None else str(value)

@@ -14,19 +14,19 @@ from podwire.emulator.kube.apimachinery.resources import Strategy
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 GROUP: Final = "rbac.authorization.k8s.io"
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     people = [each for each in items(obj, "subjects") if each.get("kind") in ("User", "Group")]
     for reference in (sub(obj, "roleRef"), *people):
         if not reference.get("apiGroup"):  # Go clients send an empty one
             reference["apiGroup"] = GROUP
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     role = obj.get("roleRef") or {}
     subjects: dict[str, list[str]] = {"User": [], "Group": [], "ServiceAccount": []}
     for subject in items(obj, "subjects"):
@@ -57,7 +57,7 @@ BINDING_PRINTER: Final = Printer(
 )
 
 
-def _validate(obj: Obj, *, is_namespaced: bool) -> list[FieldError]:
+def _validate(obj: Object, *, is_namespaced: bool) -> list[FieldError]:
     role = obj.get("roleRef") or {}
     group, kind, name = (str(role.get(key) or "") for key in ("apiGroup", "kind", "name"))
     out: list[FieldError] = []
@@ -75,7 +75,7 @@ def _validate(obj: Obj, *, is_namespaced: bool) -> list[FieldError]:
     return out
 
 
-def _validate_subject(subject: Obj, where: str, *, is_namespaced: bool) -> list[FieldError]:
+def _validate_subject(subject: Object, where: str, *, is_namespaced: bool) -> list[FieldError]:
     kind, name, group = (str(subject.get(key) or "") for key in ("kind", "name", "apiGroup"))
     out = [] if name else [fe.required(f"{where}.name")]
     match kind:
@@ -97,7 +97,7 @@ def _validate_subject(subject: Obj, where: str, *, is_namespaced: bool) -> list[
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     """Who has a role stays bound to that one: another needs another binding."""
     role = new["roleRef"]
     if role == old.get("roleRef"):

@@ -11,15 +11,15 @@ from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def validate_role(obj: Obj) -> list[FieldError]:
+def validate_role(obj: Object) -> list[FieldError]:
     """The rules of a Role."""
     return _validate_rules(obj, is_namespaced=True)
 
 
-def validate_cluster_role(obj: Obj) -> list[FieldError]:
+def validate_cluster_role(obj: Object) -> list[FieldError]:
     """The rules of a ClusterRole, and which others it gathers."""
     found = _validate_rules(obj, is_namespaced=False)
     if obj.get("aggregationRule") is None:
@@ -34,7 +34,7 @@ def validate_cluster_role(obj: Obj) -> list[FieldError]:
     return found
 
 
-def _validate_rules(obj: Obj, *, is_namespaced: bool) -> list[FieldError]:
+def _validate_rules(obj: Object, *, is_namespaced: bool) -> list[FieldError]:
     out: list[FieldError] = []
     for i, rule in enumerate(items(obj, "rules")):
         where = f"rules[{i}]"

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import random
 
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Lister
 
 # HighestUserDefinablePriority
@@ -34,11 +34,11 @@ SYSTEM_CLASSES: Final = {
 }
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     set_default(obj, "preemptionPolicy", "PreemptLowerPriority")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     name, value = name_of(obj), obj.get("value") or 0
     if name.startswith("system-"):
         if name in SYSTEM_CLASSES and value == SYSTEM_CLASSES[name][0]:
@@ -54,13 +54,13 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     if (new.get("value") or 0) == (old.get("value") or 0):
         return []
     return [fe.forbidden("value", "may not be changed in an update.")]
 
 
-def _admit(obj: Obj, lister: Lister, _: random.Random) -> None:
+def _admit(obj: Object, lister: Lister, _: random.Random) -> None:
     """StatusError 403 for a second default class."""
     if not obj.get("globalDefault"):
         return
@@ -71,7 +71,7 @@ def _admit(obj: Obj, lister: Lister, _: random.Random) -> None:
             raise forbidden("priorityclasses", "scheduling.k8s.io", name_of(obj), text)
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     return [
         name_of(obj),
         obj.get("value", 0),

@@ -9,10 +9,10 @@ from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.kube.apimachinery.resources import ResourceType, Strategy
 
 if TYPE_CHECKING:
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     spec = obj.get("spec") or {}
     modes = items(spec, "volumeLifecycleModes") or ["Persistent"]
     return [

@@ -12,18 +12,18 @@ from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _POLICIES: Final = ("Delete", "Retain")
 _MODES: Final = ("Immediate", "WaitForFirstConsumer")
 
 
-def _set_defaults(obj: Obj) -> None:
+def _set_defaults(obj: Object) -> None:
     set_default(obj, "reclaimPolicy", "Delete")
     set_default(obj, "volumeBindingMode", "Immediate")
 
 
-def _validate(obj: Obj) -> list[FieldError]:
+def _validate(obj: Object) -> list[FieldError]:
     maker, policy = str(obj.get("provisioner") or ""), obj.get("reclaimPolicy")
     out = fe.checked("provisioner", maker.lower(), qualified_name) if maker else []
     if not maker:
@@ -35,7 +35,7 @@ def _validate(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def _validate_update(new: Object, old: Object) -> list[FieldError]:
     return [
         fe.forbidden(key, f"updates to {key} are forbidden.")
         for key in ("parameters", "provisioner", "reclaimPolicy")
@@ -43,7 +43,7 @@ def _validate_update(new: Obj, old: Obj) -> list[FieldError]:
     ]
 
 
-def _row(obj: Obj, now: float) -> list[Any]:
+def _row(obj: Object, now: float) -> list[Any]:
     annotations = dig(obj, "metadata", "annotations") or {}
     name = name_of(obj)
     if annotations.get("storageclass.kubernetes.io/is-default-class") == "true":

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    Obj = dict[str, Any]
-    Rule = Callable[[Obj], Obj]
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+    Rule = Callable[[Object], Object]
 
 MARK: Final = "webhook-e2e-test"
 ALLOWED: Final[Mapping[str, bool]] = {"allowed": True}
@@ -23,40 +24,42 @@ class ConversionError(Exception):
     """An object that the example cannot convert."""
 
 
-def _denied(message: str) -> Obj:
+def _denied(message: str) -> Object:
     return {"allowed": False, "status": {"metadata": {}, "message": message}}
 
 
-def _patched(*operations: Obj) -> Obj:
+def _patched(*operations: Object) -> Object:
     patch = base64.b64encode(json.dumps(operations).encode()).decode()
     return {"allowed": True, "patchType": "JSONPatch", "patch": patch}
 
 
-def _add(path: str, value: Any) -> Obj:
+def _add(path: str, value: Any) -> Object:
     return {"op": "add", "path": path, "value": value}
 
 
-def _object(request: Obj) -> Obj:
-    found: Obj | None = request.get("oldObject" if request["operation"] == "DELETE" else "object")
+def _object(request: Object) -> Object:
+    found: Object | None = request.get(
+        "oldObject" if request["operation"] == "DELETE" else "object"
+    )
     return found or {}
 
 
-def _labels(obj: Obj) -> Obj:
+def _labels(obj: Object) -> Object:
     return (obj.get("metadata") or {}).get("labels") or {}
 
 
-def allow(request: Obj) -> Obj:
+def allow(request: Object) -> Object:
     """Whatever it is."""
     message = "this webhook allows all requests"
     return {"allowed": True, "status": {"metadata": {}, "message": message}}
 
 
-def deny(request: Obj) -> Obj:
+def deny(request: Object) -> Object:
     """Whatever it is."""
     return _denied("this webhook denies all requests")
 
 
-def add_label(request: Obj) -> Obj:
+def add_label(request: Object) -> Object:
     """``added-label: yes``."""
     labels = _labels(_object(request))
     if labels.get("added-label") == "yes":
@@ -66,7 +69,7 @@ def add_label(request: Obj) -> Obj:
     return _patched(_add("/metadata/labels/added-label", "yes"))
 
 
-def check_pod(request: Obj) -> Obj:
+def check_pod(request: Object) -> Object:
     """Pods may not have a certain label or container."""
     pod = _object(request)
     problems = []
@@ -80,12 +83,12 @@ def check_pod(request: Obj) -> Obj:
     return _denied(" ".join(problems)) if problems else dict(ALLOWED)
 
 
-def waits_for_ever(request: Obj) -> bool:
+def waits_for_ever(request: Object) -> bool:
     """Whether ``/pods`` never answers, so that a webhook's timeout is tested."""
     return _labels(_object(request)).get(MARK) == "wait-forever"
 
 
-def check_attaching(request: Obj) -> Obj:
+def check_attaching(request: Object) -> Object:
     """One pod's first container takes no standard input."""
     options = _object(request)
     if (
@@ -97,7 +100,7 @@ def check_attaching(request: Obj) -> Obj:
     return dict(ALLOWED)
 
 
-def add_init_container(request: Obj) -> Obj:
+def add_init_container(request: Object) -> Object:
     """To the pod ``webhook-to-be-mutated``."""
     pod, name = _object(request), "webhook-added-init-container"
     present = (pod.get("spec") or {}).get("initContainers") or ()
@@ -112,7 +115,7 @@ def add_init_container(request: Obj) -> Obj:
 def add_sidecar(image: str) -> Rule:
     """To every pod."""
 
-    def rule(request: Obj) -> Obj:
+    def rule(request: Object) -> Object:
         if not image:
             status = {"status": "Failure", "code": 500}
             message = "No image specified by the sidecar-image parameter"
@@ -129,7 +132,7 @@ def add_sidecar(image: str) -> Rule:
 def check_data(kind: str, unwanted: str) -> Rule:
     """Objects with certain data may not be written or deleted."""
 
-    def rule(request: Obj) -> Obj:
+    def rule(request: Object) -> Object:
         value = (_object(request).get("data") or {}).get(MARK)
         reason = ""
         if value == "webhook-disallow" and request["operation"] in ("CREATE", "UPDATE"):
@@ -143,7 +146,7 @@ def check_data(kind: str, unwanted: str) -> Rule:
     return rule
 
 
-def add_stage(request: Obj) -> Obj:
+def add_stage(request: Object) -> Object:
     """A second webhook sees what the first one has added."""
     data = _object(request).get("data") or {}
     for before, after in (
@@ -155,7 +158,7 @@ def add_stage(request: Obj) -> Obj:
     return dict(ALLOWED)
 
 
-def check_definition(request: Obj) -> Obj:
+def check_definition(request: Object) -> Object:
     """CustomResourceDefinitions may not have a certain label."""
     if _labels(_object(request)).get(MARK) == "webhook-disallow":
         return _denied("the crd contains unwanted label")
@@ -180,7 +183,7 @@ def rules(sidecar_image: str) -> dict[str, Rule]:
     }
 
 
-def convert(request: Obj) -> Obj:
+def convert(request: Object) -> Object:
     """The ConversionResponse of a ConversionRequest, without its UID."""
     version = request["desiredAPIVersion"]
     try:
@@ -190,7 +193,7 @@ def convert(request: Obj) -> Obj:
     return {"convertedObjects": converted, "result": {"metadata": {}, "status": "Success"}}
 
 
-def _converted(obj: Obj, version: str) -> Obj:
+def _converted(obj: Object, version: str) -> Object:
     """``hostPort`` of v1 is ``host`` and ``port`` in v2."""
     before = obj.get("apiVersion")
     out = {**obj, "apiVersion": version}

@@ -20,11 +20,10 @@ from podwire.emulator.userland.shell.input import MAX_INPUT_BYTES
 from podwire.emulator.userland.shell.names import ResolveError, resolve
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
     from podwire.emulator.userland.shell.context import ShellContext
-
-    Object = dict[str, Any]
 
 SUFFIXES: Final = (".json", ".yaml", ".yml")
 

@@ -10,10 +10,9 @@ from podwire.emulator.userland.shell.commands.kubectl.manifests import read_obje
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 
 async def read_selected(

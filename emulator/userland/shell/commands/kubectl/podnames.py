@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
@@ -10,9 +10,8 @@ from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 
 async def pod_named(kube: Session, name: str) -> tuple[Object, int]:

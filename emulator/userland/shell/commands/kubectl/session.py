@@ -21,12 +21,11 @@ if TYPE_CHECKING:
 
     import aiohttp
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Arguments
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
     from podwire.emulator.userland.shell.commands.kubectl.machine import Host, Machine
-
-    Object = dict[str, Any]
 
 AGGREGATED: Final = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
 JSON: Final = "application/json"

@@ -13,10 +13,10 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
-def validate_claim_spec(spec: Obj, field: str) -> list[FieldError]:
+def validate_claim_spec(spec: Object, field: str) -> list[FieldError]:
     """``spec`` of a PersistentVolumeClaim, or of a template for one."""
     out: list[FieldError] = []
     modes = items(spec, "accessModes")

@@ -9,13 +9,13 @@ from podwire.emulator.kube.apimachinery.names import config_key
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Sum of all values (MaxSecretSize).
 MAX_DATA_BYTES: Final = 1024 * 1024
 
 
-def validate_data(obj: Obj) -> list[FieldError]:
+def validate_data(obj: Object) -> list[FieldError]:
     """Keys and size of a ConfigMap or Secret."""
     out: list[FieldError] = []
     total = 0
@@ -28,7 +28,7 @@ def validate_data(obj: Obj) -> list[FieldError]:
     return out
 
 
-def validate_data_update(new: Obj, old: Obj) -> list[FieldError]:
+def validate_data_update(new: Object, old: Object) -> list[FieldError]:
     """An immutable ConfigMap or Secret stays as it is."""
     if not old.get("immutable"):
         return []

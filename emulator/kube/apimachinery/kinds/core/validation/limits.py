@@ -17,7 +17,7 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _TYPES: Final = ("Container", "PersistentVolumeClaim", "Pod")
 _RATIO: Final = "maxLimitRequestRatio"
@@ -36,7 +36,7 @@ _ORDER: Final = (
 )  # fmt: skip
 
 
-def validate_limits(obj: Obj) -> list[FieldError]:
+def validate_limits(obj: Object) -> list[FieldError]:
     """Every entry of ``spec.limits``."""
     out: list[FieldError] = []
     kinds: list[str] = []
@@ -53,7 +53,7 @@ def validate_limits(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_entry(entry: Obj, kind: str, where: str) -> list[FieldError]:
+def _validate_entry(entry: Object, kind: str, where: str) -> list[FieldError]:
     out: list[FieldError] = []
     amounts = {key: entry.get(key) or {} for key in _AMOUNTS}
     if kind == "Pod":

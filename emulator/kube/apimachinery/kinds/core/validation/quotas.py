@@ -11,7 +11,7 @@ from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # Scopes that pods have or have not, and those with values.
 _YES_OR_NO: Final = (
@@ -25,7 +25,7 @@ _COMPUTE: Final = frozenset(
 _UNSUPPORTED: Final = "unsupported scope applied to resource"
 
 
-def validate_quota(obj: Obj) -> list[FieldError]:
+def validate_quota(obj: Object) -> list[FieldError]:
     """Names, amounts and scopes."""
     spec, out = obj.get("spec") or {}, []
     hard = spec.get("hard") or {}
@@ -35,7 +35,7 @@ def validate_quota(obj: Obj) -> list[FieldError]:
     return out + _validate_scopes(spec, hard) + _validate_selector(spec, hard)
 
 
-def validate_quota_update(new: Obj, old: Obj) -> list[FieldError]:
+def validate_quota_update(new: Object, old: Object) -> list[FieldError]:
     """The scopes stay."""
     scopes = items(new, "spec", "scopes")
     if set(scopes) == set(items(old, "spec", "scopes")):
@@ -43,7 +43,7 @@ def validate_quota_update(new: Obj, old: Obj) -> list[FieldError]:
     return [fe.invalid("spec.scopes", _shown(scopes), fe.IMMUTABLE)]
 
 
-def _validate_scopes(spec: Obj, hard: Obj) -> list[FieldError]:
+def _validate_scopes(spec: Object, hard: Object) -> list[FieldError]:
     scopes, where = items(spec, "scopes"), "spec.scopes"
     shown, out = _shown(scopes), []
     for scope in scopes:
@@ -55,7 +55,7 @@ def _validate_scopes(spec: Obj, hard: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_selector(spec: Obj, hard: Obj) -> list[FieldError]:
+def _validate_selector(spec: Object, hard: Object) -> list[FieldError]:
     where = "spec.scopeSelector.matchExpressions"
     out: list[FieldError] = []
     for term in items(spec, "scopeSelector", "matchExpressions"):

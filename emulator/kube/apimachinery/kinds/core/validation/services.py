@@ -19,7 +19,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _DISTRIBUTIONS: Final = ("PreferClose", "PreferSameZone", "PreferSameNode")
 _POLICIES: Final = ("Cluster", "Local")
@@ -33,7 +33,7 @@ _ONLY_BALANCED: Final = "may only be used when `type` is 'LoadBalancer'"
 _SET_ONCE: Final = "may not change once set"
 
 
-def validate_service(obj: Obj) -> list[FieldError]:
+def validate_service(obj: Object) -> list[FieldError]:
     """A Service after defaulting, before its address and ports are allocated."""
     spec = obj.get("spec") or {}
     kind = spec.get("type")
@@ -92,7 +92,7 @@ def validate_service(obj: Obj) -> list[FieldError]:
     return out + _validate_traffic(spec) + _validate_balancer(spec) + _validate_annotated(obj)
 
 
-def is_externally_accessible(spec: Obj) -> bool:
+def is_externally_accessible(spec: Object) -> bool:
     """Whether traffic from outside can reach it: only then its ``externalTrafficPolicy`` counts."""
     kind = spec.get("type")
     return kind in ("LoadBalancer", "NodePort") or (
@@ -100,12 +100,12 @@ def is_externally_accessible(spec: Obj) -> bool:
     )
 
 
-def has_health_check(spec: Obj) -> bool:
+def has_health_check(spec: Object) -> bool:
     """Whether load balancers ask nodes for local endpoints, at ``healthCheckNodePort``."""
     return (spec.get("type"), spec.get("externalTrafficPolicy")) == ("LoadBalancer", "Local")
 
 
-def _validate_traffic(spec: Obj) -> list[FieldError]:
+def _validate_traffic(spec: Object) -> list[FieldError]:
     out: list[FieldError] = []
     outside, inside = spec.get("externalTrafficPolicy"), spec.get("internalTrafficPolicy")
     if outside and not is_externally_accessible(spec):
@@ -126,7 +126,7 @@ def _validate_traffic(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_balancer(spec: Obj) -> list[FieldError]:
+def _validate_balancer(spec: Object) -> list[FieldError]:
     """What only Services of type LoadBalancer have."""
     out: list[FieldError] = []
     if spec.get("type") != "LoadBalancer":
@@ -137,7 +137,7 @@ def _validate_balancer(spec: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_annotated(obj: Obj) -> list[FieldError]:
+def _validate_annotated(obj: Object) -> list[FieldError]:
     """Settings that annotations can have as well."""
     spec, annotations = obj.get("spec") or {}, dig(obj, "metadata", "annotations") or {}
     out: list[FieldError] = []
@@ -159,7 +159,7 @@ def _validate_annotated(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_port(port: Obj, where: str, *, named: bool) -> list[FieldError]:
+def _validate_port(port: Object, where: str, *, named: bool) -> list[FieldError]:
     out: list[FieldError] = []
     name = port.get("name") or ""
     if named and not name:
@@ -175,7 +175,7 @@ def _validate_port(port: Obj, where: str, *, named: bool) -> list[FieldError]:
     return out + validate_port(port.get("targetPort"), f"{where}.targetPort")
 
 
-def _validate_addresses(spec: Obj, kind: object, ips: list[str]) -> list[FieldError]:
+def _validate_addresses(spec: Object, kind: object, ips: list[str]) -> list[FieldError]:
     """What depends on the type; ``servicefamilies`` has checked the rest."""
     if kind == "ExternalName":
         return [
@@ -189,7 +189,7 @@ def _validate_addresses(spec: Obj, kind: object, ips: list[str]) -> list[FieldEr
     return []
 
 
-def _validate_port_sets(ports: list[Obj], kind: str) -> list[FieldError]:
+def _validate_port_sets(ports: list[Object], kind: str) -> list[FieldError]:
     out: list[FieldError] = []
     node_ports: list[tuple[str, int]] = []
     numbers: list[tuple[str, int]] = []
@@ -212,7 +212,7 @@ def _validate_port_sets(ports: list[Obj], kind: str) -> list[FieldError]:
     return out
 
 
-def _go_port(port: Obj) -> str:
+def _go_port(port: Object) -> str:
     target = port.get("targetPort", 0)
     if isinstance(target, str):
         shown = f"intstr.IntOrString{{Type:1, IntVal:0, StrVal:{quote(target)}}}"
@@ -225,7 +225,7 @@ def _go_port(port: Obj) -> str:
     )
 
 
-def validate_update(new: Obj, old: Obj) -> list[FieldError]:
+def validate_update(new: Object, old: Object) -> list[FieldError]:
     """Addresses stay, except to or from type ExternalName; so does who balances the load."""
     after, before = new.get("spec") or {}, old.get("spec") or {}
     if "ExternalName" in (after.get("type"), before.get("type")):

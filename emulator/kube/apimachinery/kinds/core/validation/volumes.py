@@ -13,7 +13,7 @@ from podwire.emulator.kube.apimachinery.quantity import parse
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
-    from podwire.emulator.kube.apimachinery.objects import Obj
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 RECLAIM_POLICIES: Final = ("Delete", "Recycle", "Retain")
 # Everything else in a volume's spec says what it is.
@@ -23,12 +23,12 @@ _NO_SOURCES: Final = (
 )  # fmt: skip
 
 
-def volume_sources(spec: Obj) -> Obj:
+def volume_sources(spec: Object) -> Object:
     """What the volume is: ``hostPath``, ``nfs``, ``csi`` and the like."""
     return {k: v for k, v in spec.items() if k not in _NO_SOURCES and v is not None}
 
 
-def validate_volume(obj: Obj) -> list[FieldError]:
+def validate_volume(obj: Object) -> list[FieldError]:
     """A PersistentVolume after defaulting."""
     spec, out = obj.get("spec") or {}, []
     modes, policy = items(spec, "accessModes"), spec.get("persistentVolumeReclaimPolicy")
@@ -57,7 +57,7 @@ def validate_volume(obj: Obj) -> list[FieldError]:
     return out
 
 
-def _validate_capacity(capacity: Obj) -> list[FieldError]:
+def _validate_capacity(capacity: Object) -> list[FieldError]:
     where, out = "spec.capacity", []
     if not capacity:
         out.append(fe.required(where))
@@ -71,7 +71,7 @@ def _validate_capacity(capacity: Obj) -> list[FieldError]:
     ]
 
 
-def _validate_source(spec: Obj) -> list[FieldError]:
+def _validate_source(spec: Object) -> list[FieldError]:
     sources = volume_sources(spec)
     if not sources:
         return [fe.required("spec", "must specify a volume type")]
@@ -96,7 +96,7 @@ def _validate_source(spec: Obj) -> list[FieldError]:
     return out
 
 
-def validate_volume_update(new: Obj, old: Obj) -> list[FieldError]:
+def validate_volume_update(new: Object, old: Object) -> list[FieldError]:
     """What a volume is stays."""
     out: list[FieldError] = []
     if volume_sources(new.get("spec") or {}) != volume_sources(old.get("spec") or {}):

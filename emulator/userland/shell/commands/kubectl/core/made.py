@@ -12,9 +12,9 @@ from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Opti
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Arguments
 
-    Object = dict[str, Any]
     Read = Callable[[str], bytes]
 
 OPTIONS: Final[Mapping[str, Option]] = {

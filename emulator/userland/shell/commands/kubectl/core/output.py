@@ -17,10 +17,10 @@ from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Colu
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
 
-    Object = dict[str, Any]
     Found = Sequence[tuple[Kind, Object]]
 
 TABLES: Final = ("", "wide")

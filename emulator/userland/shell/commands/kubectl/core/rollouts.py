@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 REVISION: Final = "deployment.kubernetes.io/revision"
 HASH: Final = "pod-template-hash"

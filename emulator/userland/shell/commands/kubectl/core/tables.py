@@ -13,9 +13,8 @@ from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Colu
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
-
-    Object = dict[str, Any]
 
 TABLE: Final = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
@@ -11,9 +11,8 @@ from podwire.emulator.userland.shell.commands.kubectl.objects import read_select
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, Verb
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 
 async def autoscale(kube: Session) -> int:

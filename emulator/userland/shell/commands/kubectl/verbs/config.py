@@ -14,9 +14,8 @@ from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Colu
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SWITCH, Verb
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 # Fields that ``view`` does not show without --raw.
 SECRETS: Final = {

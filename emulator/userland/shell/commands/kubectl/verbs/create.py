@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.errors import ApiError
@@ -14,10 +14,9 @@ from podwire.emulator.userland.shell.commands.kubectl.manifests import read_obje
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, OUTPUT, SWITCH, Verb
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 
 async def create(kube: Session) -> int:

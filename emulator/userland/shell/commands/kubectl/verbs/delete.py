@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
@@ -21,10 +21,9 @@ from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
 )
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 # How often a deleted object is asked for until it is gone.
 POLL_S: Final = 0.1

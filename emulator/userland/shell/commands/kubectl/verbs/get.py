@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery import jsonpath
@@ -26,10 +26,9 @@ from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Kind
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 
 async def get(kube: Session) -> int:

@@ -9,9 +9,8 @@ from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import NONE, date, or_none
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Lines
-
-    Object = dict[str, Any]
 
 _MARK: Final = {True: "True", False: "False"}
 

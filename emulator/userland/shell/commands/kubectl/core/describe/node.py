@@ -17,7 +17,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 )
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _ROLE: Final = "node-role.kubernetes.io/"
 _BINARY: Final = ("Ei", "Pi", "Ti", "Gi", "Mi", "Ki", "", "m")

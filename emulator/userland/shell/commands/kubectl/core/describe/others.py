@@ -12,7 +12,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 )
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _ACRONYMS: Final = ("API", "URL", "UID", "OSB", "GUID")
 _TOLD: Final = ("name", "namespace", "labels", "annotations", "managedFields")

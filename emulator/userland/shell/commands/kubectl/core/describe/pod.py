@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.containers import (
@@ -22,7 +22,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 )
 
 if TYPE_CHECKING:
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 
 def describe_pod(lines: Lines, pod: Object, related: Related) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, items
@@ -16,7 +16,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 # More addresses are only counted.
 MAX_ADDRESSES = 3

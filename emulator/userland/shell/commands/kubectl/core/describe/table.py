@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.commands.kubectl.core.describe import (
     node,
@@ -16,10 +16,10 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
 
-    Object = dict[str, Any]
     Describe = Callable[[Lines, Object, Related], None]
 
 DESCRIPTIONS: Final[Mapping[str, Describe]] = {

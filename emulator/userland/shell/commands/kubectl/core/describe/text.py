@@ -12,9 +12,8 @@ from podwire.emulator.kube.apimachinery.times import age, human_duration, parse_
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.core.release import Release
-
-    Object = dict[str, Any]
 
 NONE: Final = "<none>"
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.labels import format_label_selector, format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, items
@@ -21,7 +21,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    Object = dict[str, Any]
+    from podwire.emulator.kube.apimachinery.objects import Object
 
 _REVISION: Final = "deployment.kubernetes.io/revision"
 _PHASES: Final = {

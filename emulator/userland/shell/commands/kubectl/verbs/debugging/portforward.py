@@ -16,9 +16,8 @@ from podwire.emulator.userland.shell.commands.kubectl.verbs.table import Verb
 from podwire.emulator.userland.shell.context import READ_BYTES, os_error_text, whole_number
 
 if TYPE_CHECKING:
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.userland.shell.commands.kubectl.session import Session
-
-    Object = dict[str, Any]
 
 PROTOCOLS: Final = ("v4.channel.k8s.io",)
 DATA, ERROR, CLOSE = 0, 1, 255
