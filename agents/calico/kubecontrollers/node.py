@@ -21,10 +21,10 @@ from podwire.agents.calico.kubecontrollers.core.mirroring import kubernetes_node
 from podwire.agents.calico.resources.errors import DatastoreError, DoesNotExistError
 from podwire.agents.calico.resources.kinds import name_of
 from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.apimachinery.objects import name_of as object_name
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.apimachinery.times import parse_rfc3339
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.meta import name_of as object_name
 from podwire.emulator.kube.client.resource import NODES, PODS
 from podwire.etcd.client import EtcdError
 
