@@ -18,20 +18,42 @@ from podwire.exports import lazy
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
     from podwire.emulator.kube.client.errors import ApiError
+    from podwire.emulator.net.events import (
+        AddressMoved,
+        FaultAdded,
+        FaultRemoved,
+        FaultRetargeted,
+        MachineAdded,
+        MachineChanged,
+        MachineRemoved,
+        Snapshot,
+        StateChanged,
+    )
+    from podwire.emulator.net.topology import Topology
     from podwire.emulator.testing.cluster import Cluster
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
     from podwire.emulator.testing.sync import Response, SyncCluster
 
 __all__ = [
+    "AddressMoved",
     "ApiError",
     "CapturedPacket",
     "Cluster",
     "Completed",
+    "FaultAdded",
+    "FaultRemoved",
+    "FaultRetargeted",
     "Hop",
+    "MachineAdded",
+    "MachineChanged",
+    "MachineRemoved",
     "PodwireError",
     "Response",
+    "Snapshot",
+    "StateChanged",
     "SyncCluster",
+    "Topology",
     "Trace",
     "UsageError",
     "run",
@@ -40,6 +62,11 @@ __all__ = [
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
     "emulator.kube.client.errors": "ApiError",
+    "emulator.net.events": (
+        "AddressMoved FaultAdded FaultRemoved FaultRetargeted MachineAdded MachineChanged "
+        "MachineRemoved Snapshot StateChanged"
+    ),
+    "emulator.net.topology": "Topology",
     "emulator.testing.cluster": "Cluster",
     "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
     "emulator.testing.run": "run",

@@ -7,7 +7,7 @@ import inspect
 import itertools
 import re
 import textwrap
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, get_args
 
 import podwire
 from docs.tools import markdown_text as md
@@ -15,6 +15,7 @@ from podwire import images, networks, pytest_plugin
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import objects as api_objects
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.net import events, topology
 from podwire.emulator.testing import objects, observed, schedule, sync
 from podwire.emulator.testing.serving import programs
 
@@ -34,19 +35,30 @@ RESULTS: Final = (
     observed.Hop,
     observed.CapturedPacket,
     sync.Response,
+    topology.Topology,
+    topology.Machine,
+    topology.Interface,
+    topology.ActiveFault,
+    *get_args(events.Event),
 )
 ERRORS: Final = (PodwireError, UsageError, ApiError)
 # Names that appear in signatures but exist only for type checkers, by module.
 ALIASES: Final = {
     api_objects: ("Object",),
     objects: ("Manifest",),
+    events: ("Event",),
+    topology: ("Kind", "State"),
     programs: ("Program", "AsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
 }
 # Methods that only Podwire itself calls, although their names have no underscore.
 INTERNAL: Final = frozenset(
     ("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of")
-)
+) | {
+    f"{cls}.{name}"
+    for cls in ("Machine", "Interface", "ActiveFault")
+    for name in ("to_json", "from_json")
+}
 # Instance attributes, which have no docstring.
 ATTRIBUTES: Final = {"Cluster": {"name: str": "The cluster's name, for `podwire --name`."}}
 # Type aliases, which have no docstring either.
@@ -197,7 +209,8 @@ def _result(cls: type) -> Iterator[str]:
         else:
             typed = _signature(getattr(cls, name), name).removeprefix("def ")
         rows.append((md.code(typed), _cell(member.__doc__)))
-    yield md.table(("Attribute", "Description"), rows)
+    if rows:
+        yield md.table(("Attribute", "Description"), rows)
 
 
 def _aliases() -> Iterator[str]:

@@ -2,8 +2,19 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.client.topology import follow
+from podwire.emulator.host.control.supervisor import SupervisorClient
+from podwire.emulator.net.topology import Topology
 from podwire.emulator.testing.cluster_faults import ClusterFaults
 from podwire.emulator.testing.cluster_programs import ClusterPrograms
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from podwire.emulator.net.events import Event
 
 
 class Cluster(ClusterPrograms, ClusterFaults):
@@ -19,6 +30,9 @@ class Cluster(ClusterPrograms, ClusterFaults):
     (``"modern"``, the default, ``"2018"`` or ``"2017"``).  ``dns=False`` omits cluster DNS, and
     ``rbac=True`` enforces roles and bindings.
 
+    ``clients`` is the number of machines outside the cluster, and ``zones`` the number of zones, or
+    a mapping such as ``{"count": 2, "delay": "10ms"}``.
+
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
     attribute ``name``.  An existing cluster of that name is never deleted or reused.
 
@@ -31,3 +45,17 @@ class Cluster(ClusterPrograms, ClusterFaults):
     cluster fails to start.  Methods raise ``ApiError`` when the API server rejects a request.  A
     ``namespace`` argument always defaults to ``"default"``.
     """
+
+    async def topology(self) -> Topology:
+        """Return the machines, their interfaces and states, the links and the active faults."""
+        return Topology.from_json((await self._machines.status())["topology"])
+
+    def events(self) -> AsyncGenerator[Event]:
+        """Follow the topology with ``async for``: first a ``Snapshot``, then each change.
+
+        The stream begins when the first event is read.  A reader that falls 4,096 events behind
+        gets a new ``Snapshot``.  Iteration raises ``PodwireError`` when the cluster stops.
+        """
+        node = self._machines.machine(self.nodes[0])
+        address = Path(node["control"]).with_stem("supervisor")
+        return follow(SupervisorClient(address, self._machines.transport))

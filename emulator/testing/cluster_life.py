@@ -180,6 +180,11 @@ class ClusterLife:
         return self._machines.nodes
 
     @property
+    def clients(self) -> tuple[str, ...]:
+        """The names of the clients; raises ``UsageError`` if the cluster is not running."""
+        return tuple(client["name"] for client in self._machines.initial_status["clients"])
+
+    @property
     def _api(self) -> Objects:
         """The API server, for the loop that runs; there can be several, one after the other."""
         loop = asyncio.get_running_loop()

@@ -141,7 +141,7 @@ class ClusterObjects(ClusterLife):
         A non-zero exit code is not an error.  Raises ``ApiError`` if the pod does not exist, and
         ``PodwireError`` if the command cannot be started.
         """
-        if where in self.nodes:
+        if where in (*self.nodes, *self.clients):
             return await self._machines.run_on_node(where, argv, stdin)
         api = self._api.client
         async with advised(self._api, namespace):

@@ -14,11 +14,13 @@ from podwire.emulator.testing.cluster_objects import TIMEOUT_S
 
 if TYPE_CHECKING:
     import os
-    from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
     from pathlib import Path
 
     from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.net.events import Event
+    from podwire.emulator.net.topology import Topology
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Trace
     from podwire.emulator.testing.schedule import Timetable
@@ -158,6 +160,25 @@ class SyncCluster:
     def nodes(self) -> tuple[str, ...]:
         """The names of the nodes."""
         return self._cluster.nodes
+
+    @property
+    def clients(self) -> tuple[str, ...]:
+        """The names of the clients."""
+        return self._cluster.clients
+
+    def topology(self) -> Topology:
+        """Return the current topology; see ``Cluster.topology``."""
+        return self._do(self._cluster.topology())
+
+    def events(self) -> Generator[Event]:
+        """Yield a snapshot, then wait for each change of the topology; see ``Cluster.events``."""
+        stream = self._cluster.events()
+        try:
+            while True:
+                yield self._do(_next(stream))
+        finally:
+            if self._thread.is_alive():
+                self._do(_close(stream))
 
     def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:
         """Create or update objects, and return them as stored; see ``Cluster.apply``."""
@@ -314,6 +335,14 @@ class SyncCluster:
     def mtu(self, node: str, size: int, *, interface: str = "eth0") -> AbstractContextManager[None]:
         """Set the MTU of a node's interface for a ``with`` block; see ``Cluster.mtu``."""
         return self._within(lambda: self._cluster.mtu(node, size, interface=interface))
+
+
+async def _next(stream: AsyncGenerator[T]) -> T:
+    return await anext(stream)
+
+
+async def _close(stream: AsyncGenerator[T]) -> None:
+    await stream.aclose()
 
 
 async def _enter(

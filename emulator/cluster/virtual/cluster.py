@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_api_server
+from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.cluster.components.control_plane_role import (
     PRIVATE,
     controlplane_config,
@@ -27,23 +28,24 @@ from podwire.emulator.cluster.components.controlplane import run_controlplane
 from podwire.emulator.cluster.components.roles import node_configs
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.state.credentials import ADMIN
-from podwire.emulator.cluster.supervisor.live_topology import with_state
 from podwire.emulator.cluster.supervisor.role_state import RoleState
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
 from podwire.emulator.cluster.virtual.plan import seeded_credentials, simulated_plan
+from podwire.emulator.cluster.virtual.supervisor import VirtualSupervisor
 from podwire.emulator.cluster.virtual.unsupported import check_supported
+from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.kube.client.rest import RestClient
-from podwire.emulator.net.topology import ActiveFault
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.net.events import Event
     from podwire.emulator.net.sim.world import World
 
 START_WITHIN_S: Final = 60.0
@@ -72,6 +74,8 @@ class VirtualCluster:
         self.failed = HostFaults(
             world.fabric, self.components, functools.partial(until_ready, world)
         )
+        self._supervisor = VirtualSupervisor(site, plan, self.components, self.failed.active)
+        self.failed.on_change = self._supervisor.topology.update
 
     @classmethod
     async def start(cls, world: World, spec: ClusterSpec, directory: Path) -> VirtualCluster:
@@ -79,6 +83,7 @@ class VirtualCluster:
         cluster = cls(world, spec, directory)
         groups: list[Collection[Component]] = [[each] for each in cluster.servers.values()]
         try:
+            await cluster._supervisor.start()
             for group in (*groups, cluster.nodes):
                 for component in group:
                     component.start()
@@ -91,7 +96,9 @@ class VirtualCluster:
     async def _run_control_plane(self, env: RoleEnv) -> None:
         plan = self.plan
         config = controlplane_config(plan, self.credentials)
-        apiserver = dataclasses.replace(config.apiserver, has_threads=False)
+        apiserver = dataclasses.replace(
+            config.apiserver, has_threads=False, topology_events=self._events
+        )
         listener: Any = env.guard.listen(plan.api_host, plan.api_port, "the API server")
         # Pods and the nodes' kubectl use TLS; see ``SimulatedPlan.server`` for the components.
         listener.accepts_plaintext = True
@@ -99,6 +106,9 @@ class VirtualCluster:
         await run_controlplane(
             dataclasses.replace(config, apiserver=apiserver), env, listener, local
         )
+
+    def _events(self) -> AsyncGenerator[Event]:
+        return follow(SupervisorClient(self._supervisor.address, self.control))
 
     def make_client(self) -> RestClient:
         """Return an administrator's client of the API server, on a separate host."""
@@ -111,8 +121,7 @@ class VirtualCluster:
             name: RoleState(name, ready=each.is_ready, injected=failed.get(name))
             for name, each in self.components.items()
         }
-        faults = map(ActiveFault, (*self.fault_store.read()[1], *failed.values()))
-        topology = with_state(self.plan.topology, {}, faults)
+        topology = self._supervisor.topology.current()
         return status_document(self.plan, states, topology, None, is_up=True)
 
     def injector(self, api: RestClient) -> Injector:
@@ -127,6 +136,7 @@ class VirtualCluster:
 
     async def stop(self) -> None:
         """Power off all hosts."""
+        await self._supervisor.close()
         for component in reversed(self.components.values()):
             await component.crash()
 

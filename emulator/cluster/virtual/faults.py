@@ -32,6 +32,7 @@ class HostFaults:
         self._components = components
         self._until_ready = until_ready
         self.active: dict[str, ProcessFault] = {}
+        self.on_change: Callable[[], None] = lambda: None
 
     async def fail(self, fault: ProcessFault) -> None:
         """See ``ProcessControl``."""
@@ -57,3 +58,4 @@ class HostFaults:
     def _changed(self) -> None:
         running = (fault for fault in self.active.values() if fault.keeps_state)
         self._fabric.set_faults(tuple(fault.as_link_fault() for fault in running))
+        self.on_change()

@@ -47,6 +47,8 @@ class Site:
         self.segment = Segment(world)
         self.control = InProcess()
         self.faults = MemoryStore(self.control)
+        # Called when a component starts, becomes ready or stops.
+        self.on_change: Callable[[], None] = lambda: None
         # The machines that have started, in that order.  Their addresses never change.
         self._peers: list[UnderlayEntry] = []
         self._peers_changed = asyncio.Event()
@@ -84,6 +86,7 @@ class Component:
 
         def ready(_: str) -> None:
             self.is_ready = True
+            self._site.on_change()
 
         env = world.env(self.name, next(self._starts))
         env = dataclasses.replace(env, on_ready=ready, guard=SimGuard(world.fabric))
@@ -98,6 +101,7 @@ class Component:
             self.error = error
             context = {"message": f"{self.name} failed", "exception": error}
             self._site.world.loop.call_exception_handler(context)
+        self._site.on_change()
 
     def halt(self) -> None:
         """Kill the component: the host resets its connections, and then sends nothing."""

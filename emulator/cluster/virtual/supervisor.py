@@ -1,0 +1,66 @@
+"""Publishes a virtual cluster's topology, with the same control methods as a real supervisor."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.node.core.fault_state import FaultState
+from podwire.emulator.base.control_methods import SupervisorMethod
+from podwire.emulator.cluster.supervisor.live_topology import LiveTopology, with_state
+from podwire.emulator.host.sockets.control import ControlServer
+from podwire.emulator.net.topology import ActiveFault
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.cluster.virtual.hosts import Component, Site
+    from podwire.emulator.host.sockets.control import Call, Handler
+    from podwire.emulator.net.faults import ProcessFault
+    from podwire.emulator.net.topology import State, Topology
+
+
+class VirtualSupervisor:
+    """Observes the components and the faults; ``failed`` has the faults of whole machines."""
+
+    def __init__(
+        self,
+        site: Site,
+        plan: ClusterPlan,
+        components: Mapping[str, Component],
+        failed: Mapping[str, ProcessFault],
+    ) -> None:
+        self.address = str(plan.socket("supervisor"))
+        self.topology = LiveTopology(self._observe)
+        self._site, self._plan = site, plan
+        self._components, self._failed = components, failed
+        self._faults = FaultState()
+        handlers: dict[str, Handler] = {
+            SupervisorMethod.TOPOLOGY_EVENTS: self.topology.serve,
+            SupervisorMethod.SET_FLOATING: self.topology.set_floating,
+            SupervisorMethod.SET_FAULTS: self._set_faults,
+        }
+        self._server = ControlServer(handlers, site.world.env("supervisor").log)
+        site.on_change = self.topology.update
+        site.faults.addresses.append(self.address)
+
+    async def start(self) -> None:
+        await self._server.listen(self.address, self._site.control)
+
+    async def close(self) -> None:
+        """End the readers' streams."""
+        await self._server.close()
+
+    async def _set_faults(self, call: Call) -> list[Any]:
+        self._faults.merge(call.param("message", dict))
+        self.topology.update()
+        return []
+
+    def _observe(self) -> Topology:
+        states: dict[str, State] = {
+            name: "starting" if each.error is None else "crashed"
+            for name, each in self._components.items()
+            if not (each.is_ready and each.host.is_up)
+        }
+        faults = (*self._faults.active, *map(ActiveFault, self._failed.values()))
+        return with_state(self._plan.topology, states, faults)
