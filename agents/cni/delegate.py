@@ -19,7 +19,7 @@ def render_delegate(conf: Mapping[str, Any], env: SubnetEnv, *, legacy: bool) ->
     """Return the delegate's network configuration, with sorted keys like Go's encoder.
 
     ``conf`` is flannel's own configuration (``type`` "flannel").  Raises CniError for a delegate
-    with a ``name`` or ``ipam`` of its own.
+    with its own ``name`` or ``ipam``.
     """
     delegate = conf.get("delegate") or {}
     if not isinstance(delegate, dict):

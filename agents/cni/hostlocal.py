@@ -43,8 +43,8 @@ class HostLocal:
     def __init__(self, data_dir: Path, network: str) -> None:
         self._dir = data_dir / network
         # Path takes as long as the system calls, and each pod needs dozens of them.
-        self._folder = str(self._dir)
-        # What files say, by name.  To read them all again for each new pod would take longer than
+        self._dir_name = str(self._dir)
+        # File contents, by name.  To read them all again for each new pod would take longer than
         # the rest of its address; the names are looked at again if others have changed the folder.
         self._known: dict[str, str] = {}
         # The folder's time of change when all its names were known.
@@ -64,7 +64,7 @@ class HostLocal:
             os.close(handle)
 
     def _open_lock(self) -> int:
-        lock = f"{self._folder}/lock"
+        lock = f"{self._dir_name}/lock"
         try:
             return os.open(lock, os.O_RDWR | os.O_CREAT, 0o600)
         except FileNotFoundError:
@@ -134,7 +134,7 @@ class HostLocal:
             held = tuple(self._of(container_id, ifname))
             for ip in held:
                 with contextlib.suppress(FileNotFoundError):
-                    os.unlink(f"{self._folder}/{format_ip(ip)}")
+                    os.unlink(f"{self._dir_name}/{format_ip(ip)}")
         return held
 
     def containers(self) -> tuple[str, ...]:
@@ -145,11 +145,11 @@ class HostLocal:
             return tuple(sorted({content.split()[0] for content in contents if content}))
 
     def _files(self) -> dict[str, str]:
-        """All files by name, and what those of assigned addresses say."""
-        known, changed_at = self._known, os.stat(self._folder).st_mtime_ns
+        """All files by name, and the contents of those of assigned addresses."""
+        known, changed_at = self._known, os.stat(self._dir_name).st_mtime_ns
         if known and changed_at == self._known_at:
             return known
-        names, self._known_at = set(os.listdir(self._folder)), changed_at
+        names, self._known_at = set(os.listdir(self._dir_name)), changed_at
         for name in known.keys() - names:
             del known[name]
         for name in names - known.keys():
@@ -158,7 +158,7 @@ class HostLocal:
         return known
 
     def _read(self, name: str) -> str:
-        handle = os.open(f"{self._folder}/{name}", os.O_RDONLY)
+        handle = os.open(f"{self._dir_name}/{name}", os.O_RDONLY)
         try:
             return os.read(handle, MAX_CONTENT).decode("utf-8", "replace").strip()
         finally:
@@ -178,7 +178,7 @@ class HostLocal:
 
     def _reserve(self, ip: int, content: str, *, as_last: bool) -> bool:
         text = format_ip(ip)
-        path, last = f"{self._folder}/{text}", f"{self._folder}/{_LAST_RESERVED}0"
+        path, last = f"{self._dir_name}/{text}", f"{self._dir_name}/{_LAST_RESERVED}0"
         try:
             handle = os.open(path, os.O_RDWR | os.O_EXCL | os.O_CREAT, 0o600)
         except FileExistsError:
@@ -196,7 +196,7 @@ class HostLocal:
         finally:
             os.close(handle)
         self._known[text] = content
-        self._known_at = os.stat(self._folder).st_mtime_ns
+        self._known_at = os.stat(self._dir_name).st_mtime_ns
         return True
 
 

@@ -28,8 +28,8 @@ class Range(NamedTuple):
     @classmethod
     def parse(cls, conf: Mapping[str, Any]) -> Range:
         """Read ``{"subnet", "rangeStart", "rangeEnd", "gateway"}``; raises CniError."""
-        ends = (str(conf.get(key) or "") for key in ("rangeStart", "rangeEnd", "gateway"))
-        return _range(str(conf.get("subnet", "")), *ends)
+        bounds = (str(conf.get(key) or "") for key in ("rangeStart", "rangeEnd", "gateway"))
+        return _range(str(conf.get("subnet", "")), *bounds)
 
     def contains(self, ip: int) -> bool:
         """True if ``ip`` is in the range."""

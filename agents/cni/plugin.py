@@ -257,7 +257,7 @@ def _write_new(path: str, data: bytes) -> None:
     """Write the record of a container, of which nothing is left if the disk is full.
 
     Like the real plugins' it is not renamed into its place, which takes as long as all the rest.  A
-    node that is killed meanwhile leaves an empty one, and those who read it reckon with that.
+    node that is killed while writing leaves an empty file, which readers must tolerate.
     """
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     try:

@@ -171,7 +171,7 @@ def _run(ns: NetNs, *words: str) -> str | None:
 
 
 def _forget_udp(ns: NetNs, ports: Collection[int]) -> None:
-    """Let the packets of known clients be translated anew."""
+    """Let the packets of known clients be translated again."""
     conntrack = ns.netfilter.conntrack
     for connection in list(conntrack):
         if connection.proto == UDP and connection.original.dport in ports:
@@ -216,7 +216,7 @@ class WithHostPorts:
         return self._plugin.plugin_type
 
     def ready(self) -> str | None:
-        """As the network's own plugin says."""
+        """Delegate to the network's own plugin."""
         return self._plugin.ready()
 
     async def add(self, container_id: str, netns: str, pod: PodLike) -> Attachment:

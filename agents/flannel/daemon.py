@@ -197,19 +197,19 @@ class _Flanneld:
 
     async def _wait_for_config(self) -> NetworkConfig:
         wait_s = FIRST_CONFIG_RETRY_S
-        told = ""
+        last_logged = ""
         while True:
             try:
                 data = await self._registry.network_config()
                 return parse_network_config(data, self._config.behavior)
             except (UsageError, EtcdError, OSError) as error:
-                # Once, not with every try: whoever writes it may come later.
-                if str(error) != told:
-                    told = str(error)
+                # Logged once, not on every retry: it may be written later.
+                if str(error) != last_logged:
+                    last_logged = str(error)
                     self._log.log(
                         level_of(error, logging.ERROR),
                         "Couldn't fetch network config: %s (etcd %s, prefix %s)",
-                        told,
+                        last_logged,
                         ",".join(self._config.etcd_endpoints),
                         self._config.prefix,
                     )
@@ -265,10 +265,10 @@ class _Flanneld:
             " Max retries reached trying to acquire a subnet"
         )
 
-    async def _retry(self, ask: Callable[[], Awaitable[T]]) -> T:
+    async def _retry(self, request: Callable[[], Awaitable[T]]) -> T:
         while True:
             try:
-                return await ask()
+                return await request()
             except (EtcdError, OSError) as error:
                 self._log.log(level_of(error, logging.ERROR), "etcd is not responding: %s", error)
             await asyncio.sleep(CONFIG_RETRY_S)
@@ -310,7 +310,7 @@ class _Flanneld:
             self._kernel.ensure_rules(rules)
 
     async def _resync_loop(self) -> None:
-        """Repair rules and routes; nothing to do where nobody has changed anything."""
+        """Repair rules and routes; does nothing if they are unchanged."""
         while True:
             await until_tick(self._config.rules_resync_s)
             self._ensure_rules()
@@ -395,7 +395,7 @@ class _Flanneld:
             )  # fmt: skip
         expires_at = own.expires_at if lease.etcd_lease == own.etcd_lease else None
         if lease.etcd_lease and expires_at is None:
-            # It has an etcd lease of another client, with an unknown TTL: renew it at once.
+            # It has an etcd lease of another client, with an unknown TTL: renew it immediately.
             expires_at = self._env.clock.monotonic()
         self._lease = own._replace(
             mod_revision=lease.mod_revision, etcd_lease=lease.etcd_lease, expires_at=expires_at

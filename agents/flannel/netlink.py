@@ -70,7 +70,7 @@ class FlannelKernel:
         # The rules of flannel's chains as they were after the last write.
         self._written: dict[str, tuple[RuleSpec, ...]] = {}
         # The chains of each rule set when they last lacked nothing; comparing is cheap.
-        self._found_whole: dict[RuleSet, list[tuple[RuleSpec, ...]]] = {}
+        self._found_intact: dict[RuleSet, list[tuple[RuleSpec, ...]]] = {}
         # A deleted device is created again with the same MAC address, which is in the node's lease.
         self._macs: dict[str, bytes] = {}
 
@@ -146,7 +146,7 @@ class FlannelKernel:
     # Writing
 
     def apply(self, actions: Iterable[Action]) -> None:
-        """Perform actions in order; UsageError with the kernel's text if one is refused."""
+        """Perform actions in order; UsageError with the kernel's message if one is rejected."""
         for action in actions:
             self._perform(action)
 
@@ -156,15 +156,15 @@ class FlannelKernel:
         One invalid lease must not affect the other nodes.  An error for the device raises
         UsageError.
         """
-        refused: list[str] = []
+        rejected: list[str] = []
         for action in actions:
             try:
                 self._perform(action)
             except UsageError as error:
                 if isinstance(action, (LinkAdd, LinkDel, AddrAdd, AddrDel)):
                     raise
-                refused.append(f"{_describe(action)}: {error}")
-        return tuple(refused)
+                rejected.append(f"{_describe(action)}: {error}")
+        return tuple(rejected)
 
     def _perform(self, action: Action) -> None:
         ns = self._ns
@@ -213,12 +213,12 @@ class FlannelKernel:
         """Restore a rule set if any of its rules is missing or was changed."""
         chains = (rules.chain, *(chain for chain, _ in rules.jumps))
         present = [self._specs(rules.table, chain) for chain in chains]
-        if present == self._found_whole.get(rules):
+        if present == self._found_intact.get(rules):
             return
         missing = rules.missing_jumps(self._read_chain)
         written = self._written.get(rules.chain)
         if not missing and (not rules.chain or written == self._specs(rules.table, rules.chain)):
-            self._found_whole[rules] = present
+            self._found_intact[rules] = present
             return
         self._ns.netfilter.restore(rules.restore_text(missing))
         self._written[rules.chain] = self._specs(rules.table, rules.chain)

@@ -1,7 +1,7 @@
-"""Keeps the kernel in step with the other nodes' leases.
+"""Keeps the kernel in sync with the other nodes' leases.
 
-A change of one lease reads and writes what belongs to it, however many nodes there are.  The whole
-is compared with the kernel at the start, when something is odd, and by the daemon now and then.
+A lease change reads and writes only that lease's entries, whatever the number of nodes.  All
+entries are compared with the kernel at startup, on an inconsistency, and periodically.
 """
 
 from __future__ import annotations
@@ -40,15 +40,15 @@ class LeaseProgrammer:
         self._own = own
         self._log = log
         self._ignored: tuple[str, ...] = ()
-        self._refused: tuple[str, ...] = ()
+        self._rejected: tuple[str, ...] = ()
 
     def repair(self, view: LeaseView) -> None:
-        """Do again what the kernel refused, and put back what others have removed.
+        """Retry what the kernel rejected, and restore what other programs have removed.
 
         Like flannel's, the vxlan backend does not look for what others have removed; the one that
         only writes routes does.
         """
-        if self._refused or self._network.backend.type != "vxlan":
+        if self._rejected or self._network.backend.type != "vxlan":
             self.program(view)
 
     def program(self, view: LeaseView) -> None:
@@ -59,11 +59,11 @@ class LeaseProgrammer:
             for line in ignored:
                 self._log.warning("%s", line)
         observed = self._kernel.observe(self._network.backend, self._network.network, self._iface)
-        refused = self._kernel.apply_each(reconcile(desired, observed))
-        for line in refused:
-            if line not in self._refused:
+        rejected = self._kernel.apply_each(reconcile(desired, observed))
+        for line in rejected:
+            if line not in self._rejected:
                 self._log.error("%s", line)
-        self._refused = refused
+        self._rejected = rejected
 
     def program_changes(self, view: LeaseView, changes: Sequence[Change]) -> None:
         """Change what belongs to the changed leases; ``view`` has the new ones."""
@@ -77,7 +77,7 @@ class LeaseProgrammer:
             view.held_by(lease.attrs.public_ip) for lease in before
         )
         was, now = self._plan(before), self._plan(after)
-        odd = several or self._ignored or self._refused or was.ignored or now.ignored
+        odd = several or self._ignored or self._rejected or was.ignored or now.ignored
         if odd or self._kernel.apply_each(reconcile(now.state, was.state)):
             self.program(view)
 

@@ -1,15 +1,14 @@
 """kube-proxy as a daemon: follows Services and EndpointSlices, and updates the rules.
 
 A change only notes which service it concerns, and wakes the one task that computes the rules of
-changed services, applies them and reports the node ports to open.  All changes that arrive
-meanwhile are handled by its next run, after a rest that grows as long as changes go on
-(``core/pause.py``).
+changed services, applies them and reports the node ports to open.  All changes that arrive during a
+run are handled by the next, after a pause that grows while changes continue (``core/pause.py``).
 
 The cost of a change is that of its own rules, whatever the numbers of services and endpoints, see
-``core/writer.py``.  What no packet and no reader has asked for is not written: the rules of 1,000
-endpoints are their order alone until a connection to their service begins, and a small change
-waits for the next connection (``emulator/net/stack/netfilter/lazy.py``, ``Netfilter.postpone``).
-With 10,000 endpoints behind a service, one more takes a few ms in each node.
+``core/writer.py``.  Rules are written only when a packet or a reader needs them: of 1,000 endpoints
+only the order is stored until a connection to their service begins, and a small change waits for
+the next connection (``emulator/net/stack/netfilter/lazy.py``, ``Netfilter.postpone``).  With 10,000
+endpoints behind a service, one more takes a few ms in each node.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ if TYPE_CHECKING:
 
 # The protocols whose ports are opened on the host.  SCTP ports get rules, but carry no packets.
 CARRIED_PROTOCOLS: Final = ("tcp", "udp")
-# Concurrent requests, for the first two lists.  Each needs a TLS connection of its own.
+# Concurrent requests, for the first two lists.  Each needs a separate TLS connection.
 MAX_REQUESTS: Final = 2
 SERVICE_INDEX: Final = "service"
 ZONE: Final = "topology.kubernetes.io/zone"
@@ -307,7 +306,7 @@ class _KubeProxy:
                 await asyncio.sleep(0)
         if complete or not self._proxier.postpone(self._write_failed):
             for _ in self._proxier.steps(complete=complete):
-                # Packets pass meanwhile.
+                # Packets are forwarded in between.
                 await asyncio.sleep(0)
         node_ports = tuple(
             port for port in self._proxier.node_ports if port.protocol in CARRIED_PROTOCOLS
@@ -321,10 +320,10 @@ class _KubeProxy:
             self._config.on_external_ports(external)
 
     def _take(self, key: str) -> None:
-        """Tell the proxier what a service and its endpoints are now."""
+        """Pass the current state of a service and its endpoints to the proxier."""
         service = self._services.lister.get_by_key(key)
-        pieces = self._slices.lister.by_index(SERVICE_INDEX, key)
-        pieces.sort(key=lambda piece: str(piece["metadata"].get("name")))
+        service_slices = self._slices.lister.by_index(SERVICE_INDEX, key)
+        service_slices.sort(key=lambda piece: str(piece["metadata"].get("name")))
         ports = service["ports"] if service is not None else []
         # The port of a slice belongs to a Service port if both name and protocol are equal.
         protocols = {port.key: port.protocol for port in ports}
@@ -334,7 +333,7 @@ class _KubeProxy:
                 for port, backends in piece["backends"].items()
                 if protocols.get(port) == piece["protocols"][port.port]
             }
-            for piece in pieces
+            for piece in service_slices
         )
         carried = [port for port in ports if port.protocol in CARRIED_PROTOCOLS]
         own_ip = self._config.node.node_ip

@@ -1,8 +1,8 @@
 """kube-proxy's HTTP servers in its node's network: its own health and mode, and health of Services.
 
-A load balancer asks each node at a Service's healthCheckNodePort whether it has endpoints; one with
-externalTrafficPolicy Local drops what comes to other nodes.
-Source: k8s.io/kubernetes/pkg/proxy/healthcheck.
+A load balancer queries a Service's healthCheckNodePort on each node for local endpoints; with
+externalTrafficPolicy Local, nodes without any drop the traffic.  Source:
+k8s.io/kubernetes/pkg/proxy/healthcheck.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.kubeproxy.core.health import (
     ServiceHealth,
-    answer_healthz,
-    answer_mode,
-    answer_service,
+    healthz_response,
     local_endpoints,
+    mode_response,
+    service_response,
 )
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS
 from podwire.emulator.base.errors import PodwireError
@@ -73,9 +73,9 @@ class HealthServers:
     async def run(self) -> None:
         """Serve until cancelled."""
         own = [
-            await self._listen(HEALTHZ_PORT, lambda _: answer_healthz(self._clock.time())),
+            await self._listen(HEALTHZ_PORT, lambda _: healthz_response(self._clock.time())),
             await self._listen(
-                METRICS_PORT, lambda target: answer_mode(target, self._mode), "127.0.0.1"
+                METRICS_PORT, lambda target: mode_response(target, self._mode), "127.0.0.1"
             ),
         ]
         try:
@@ -92,15 +92,15 @@ class HealthServers:
         for port in [port for port in self._listening if port not in self._wanted]:
             self._listening.pop(port).close()
         for port in [port for port in self._wanted if port not in self._listening]:
-            server = await self._listen(port, functools.partial(self._answer, port))
+            server = await self._listen(port, functools.partial(self._respond, port))
             if server is not None:
                 self._listening[port] = server
 
-    def _answer(self, port: int, _target: str) -> bytes:
-        return answer_service(self._wanted[port])
+    def _respond(self, port: int, _target: str) -> bytes:
+        return service_response(self._wanted[port])
 
     async def _listen(
-        self, port: int, answer: Callable[[str], bytes], host: str | None = None
+        self, port: int, respond: Callable[[str], bytes], host: str | None = None
     ) -> asyncio.AbstractServer | None:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
@@ -109,7 +109,7 @@ class HealthServers:
                     with contextlib.suppress(asyncio.LimitOverrunError):
                         request = await reader.readuntil(b"\r\n\r\n")
                     words = request.decode("latin-1").split(" ", 2)
-                    writer.write(answer(words[1] if len(words) > 1 else ""))
+                    writer.write(respond(words[1] if len(words) > 1 else ""))
                     await writer.drain()
             writer.close()
 

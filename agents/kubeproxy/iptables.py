@@ -103,11 +103,11 @@ class IptablesProxier(Proxier):
             old = [*filter(is_service_chain, nat.chains if nat is not None else ())]
             writer.begin(old)
             if not old:
-                # No packet misses the rules of a service meanwhile.
+                # No packet misses the rules of a service in between.
                 yield from self._apply(writer)
             self._changed |= dict.fromkeys(self._wanted)
         changed = self._take_changed()
-        # After an exception, the next attempt writes everything anew.
+        # After an exception, the next attempt rewrites everything.
         for port in changed:
             while not writer.put(port, self._wanted.get(port), is_pending=self._is_pending(port)):
                 yield from self._apply(writer)

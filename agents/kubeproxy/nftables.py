@@ -1,4 +1,4 @@
-"""kube-proxy in nftables mode: keeps its table as ``core/nftables_writer.py`` says."""
+"""kube-proxy in nftables mode: applies the changes that ``core/nftables_writer.py`` computes."""
 
 from __future__ import annotations
 
@@ -35,25 +35,25 @@ class NftablesProxier(Proxier):
         ruleset = self._netfilter.use_nftables()
         writer, self._writer = self._writer, None
         node, table = self._node, self._table
-        is_whole = (
+        is_intact = (
             table is not None
             and ruleset.tables.get(table.name) is table
             and not table.foreign_changes
         )
-        if writer is None or table is None or not is_whole:
+        if writer is None or table is None or not is_intact:
             # Packets see the new table when it is whole.
             table = new_table(node)
             writer = NftablesWriter(node, table)
-            is_whole = False
+            is_intact = False
             self._changed |= dict.fromkeys(self._wanted)
         changed = self._take_changed()
-        # After an exception, the next attempt writes everything anew.
+        # After an exception, the next attempt rewrites everything.
         for port in changed:
             for _ in writer.put(port, self._wanted.get(port)):
                 ruleset.change(table, writer.take())
                 yield
         ruleset.change(table, writer.take())
-        if not is_whole:
+        if not is_intact:
             ruleset.add_table(table)
         self._table = table
         if node is self._node:  # it may have another zone by now

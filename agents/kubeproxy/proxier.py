@@ -39,7 +39,7 @@ class NodeNamespace(Protocol):
 
 
 class Proxier:
-    """Updates the rules of one network namespace; each mode has a class of its own."""
+    """Updates the rules of one network namespace; each mode has a subclass."""
 
     def __init__(self, namespace: NodeNamespace, node: NodeConfig) -> None:
         self._netfilter = namespace.netfilter
@@ -54,7 +54,7 @@ class Proxier:
         raise NotImplementedError
 
     def _forget(self) -> None:
-        """Write all rules anew next time."""
+        """Rewrite all rules at the next sync."""
         raise NotImplementedError
 
     def _write(self, *, complete: bool) -> Generator[None, None, list[PortId]]:
@@ -120,9 +120,9 @@ class Proxier:
         )
 
     def postpone(self, failed: Callable[[PodwireError], None]) -> bool:
-        """Leave what has changed until somebody looks or connects; False if it cannot wait.
+        """Postpone changes until the next read or connection; False if they cannot wait.
 
-        ``failed`` is told if it is refused then.
+        ``failed`` is called if they are rejected then.
         """
         return False
 

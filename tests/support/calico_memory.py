@@ -17,8 +17,8 @@ from podwire.agents.calico.store.datastore import (
     Update,
     Write,
     commit_error,
-    decode_answer,
     decode_change,
+    decode_response,
     encode,
     key_of,
 )
@@ -126,7 +126,7 @@ class MemoryDatastore:
             keys = self.keys(query.key)
         else:
             keys = [query.key] if query.key in self._data else []
-        return decode_answer(query, ((key, *self._data[key]) for key in keys))
+        return decode_response(query, ((key, *self._data[key]) for key in keys))
 
     def _is_unchanged(self, guard: Unchanged) -> bool:
         return all(

@@ -102,7 +102,7 @@ class World:
 
     def install(self, policies: list[Object]) -> None:
         state = read_state(self.items(policies), "kube-0")
-        assert state.refused == ()
+        assert state.rejected == ()
         assert self.plane.apply(compute(state))
 
     def passes(self, src: str, dst: str, proto: str, port: int) -> bool:

@@ -128,7 +128,7 @@ class CalicoCni:
 
     ``root_dir`` is the node's root directory on the host's disk.  ``namespace_of`` reads a
     Namespace from the API server, whose annotations and labels can select IP pools; None: they are
-    ignored.  ``annotate`` writes annotations on a pod once it is connected.  ``programmed`` says
+    ignored.  ``annotate`` writes annotations on a pod once it is connected.  ``programmed`` reports
     whether felix has programmed the kernel: before that, network policies would not apply to new
     pods.
     """

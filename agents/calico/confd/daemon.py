@@ -3,10 +3,10 @@
 A change only marks the configuration as stale; one task then brings it up to date and configures
 the speaker.  The files, which are only for users to read, are written when changes pause.
 
-Pods and other nodes' blocks cost it nothing.  Another node costs a look at the BGPPeers, and in a
-full mesh one session (``core/mesh.py``).  For any other change it makes a whole configuration, as
-Calico's confd does: a look at all nodes and peers, and at all Services if any are announced.  The
-pause after it grows with the time that took.
+Pods and other nodes' blocks cause no work.  A node change costs a scan of the BGPPeers, and in a
+full mesh one session (``core/mesh.py``).  Any other change rebuilds the configuration, as in
+Calico's confd, by scanning all nodes and peers, and all Services if any are announced.  The pause
+after a rebuild grows with its duration.
 """
 
 from __future__ import annotations
@@ -133,10 +133,10 @@ class _Confd:
         self._nodes = 1
         # The state of the last plan, and this node in it.
         self._last: tuple[State, BgpNode] | None = None
-        # The last configuration, the nodes that it has to be told of, and whether that is not all.
+        # The last configuration, the nodes changed since, and whether it needs a full rebuild.
         self._mesh: Mesh | None = None
         self._mesh_changes: dict[str, BgpNode | None] = {}
-        self._needs_whole = True
+        self._needs_rebuild = True
         # What is not written to the files yet, and since when.
         self._unwritten: Mesh | None = None
         self._unwritten_since = 0.0
@@ -152,14 +152,14 @@ class _Confd:
 
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         """Ignore changes that do not concern BGP, such as a node's new tunnel address."""
-        news = self._reader.note(self._mirror.items, keys, self._matters)
-        self._needs_whole |= self._update_claims(keys) or news
-        if self._needs_whole or self._mesh_changes:
+        has_changes = self._reader.note(self._mirror.items, keys, self._matters)
+        self._needs_rebuild |= self._update_claims(keys) or has_changes
+        if self._needs_rebuild or self._mesh_changes:
             self._stale.set()
 
     def _matters(self, node: BgpNode, now: BgpNode | None) -> bool:
         """Whether a node needs a whole configuration; else it is noted if it is of the mesh."""
-        if self._needs_whole or self._last is None or concerns(*self._last, node):
+        if self._needs_rebuild or self._last is None or concerns(*self._last, node):
             return True
         if is_in_mesh(*self._last, node):
             self._mesh_changes[node.name] = now
@@ -167,7 +167,7 @@ class _Confd:
 
     def _update_claims(self, keys: tuple[str, ...]) -> bool:
         """Update this node's confirmed affinities; returns True if one was added or removed."""
-        items, news = self._mirror.items, False
+        items, has_changes = self._mirror.items, False
         for key in keys:
             if not key.startswith(self._claims):
                 continue
@@ -177,11 +177,11 @@ class _Confd:
                 self._confirmed[key] = claims[0]
             elif self._confirmed.pop(key, None) is None:
                 continue
-            news = True
-        return news
+            has_changes = True
+        return has_changes
 
     def _changed(self, event: object, old: object, new: object) -> None:
-        self._needs_whole = True
+        self._needs_rebuild = True
         self._stale.set()
 
     async def run(self) -> None:
@@ -192,18 +192,18 @@ class _Confd:
             while True:
                 self._stale.clear()
                 began = self._env.clock.monotonic()
-                if self._needs_whole or self._retry or not self._update_mesh():
+                if self._needs_rebuild or self._retry or not self._update_mesh():
                     await self._update(group)
                 took = self._env.clock.monotonic() - began
-                ended = self._env.clock.monotonic()
+                finished_at = self._env.clock.monotonic()
                 await self._idle()
                 if self._stale.is_set():
                     # After a pause, a change is handled as soon as its burst is over.
-                    paused = self._env.clock.monotonic() - ended >= MAX_PAUSE_S
+                    paused = self._env.clock.monotonic() - finished_at >= MAX_PAUSE_S
                     await self._pace.rest(0.0 if paused else took, self._stale, self._nodes)
 
     async def _idle(self) -> None:
-        """Wait until something changed, or it is time to retry; writes the files meanwhile."""
+        """Wait until something changed, or it is time to retry; writes the files while idle."""
         if self._unwritten is not None:
             await self._changes_within(QUIET_S)
             waited = self._env.clock.monotonic() - self._unwritten_since
@@ -243,7 +243,7 @@ class _Confd:
 
     async def _update(self, group: asyncio.TaskGroup) -> None:
         """Compute the plan and configure the speaker; retried after an error."""
-        self._retry = self._needs_whole = False
+        self._retry = self._needs_rebuild = False
         self._mesh = None
         try:
             state = await self._read()

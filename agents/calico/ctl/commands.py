@@ -34,7 +34,7 @@ OUTPUTS: Final = ("ps", "wide", "yaml", "json", "name", "custom-columns=…")
 _COLUMNS: Final = "custom-columns"
 _DONE: Final = {"create": "created", "apply": "applied", "replace": "replaced"}
 # The verbs as the Go client names them in errors.
-_REFUSED_AS: Final = {
+_REJECTED_AS: Final = {
     "create": "create or apply",
     "apply": "create or apply",
     "replace": "apply or replace",
@@ -74,7 +74,7 @@ def _only_kind(resources: list[Resource]) -> str:
     return f"'{next(iter(kinds))}' " if len(kinds) == 1 else ""
 
 
-def refuse_change(resource: Resource, verb: str) -> None:
+def reject_change(resource: Resource, verb: str) -> None:
     """DatastoreError for resources that only other programs may write."""
     kind, name = resource["kind"], resource["metadata"]["name"]
     if kind == "ClusterInformation":
@@ -217,7 +217,7 @@ class Commands:
         for resource in resources:
             metadata = resource["metadata"]
             try:
-                refuse_change(resource, "delete")
+                reject_change(resource, "delete")
                 await self._client.delete(
                     resource["kind"], metadata["name"], metadata.get("namespace", "")
                 )
@@ -248,7 +248,7 @@ class Commands:
             new = _patched(old, patch, args.type)
             new |= {"kind": old["kind"], "apiVersion": old["apiVersion"]}
             documents.check_fields(new, "the patched resource")
-            refuse_change(new, "apply or replace")
+            reject_change(new, "apply or replace")
             await self._client.update(new)
         except PodwireError as error:
             self._console.err(f"Hit error: {error}\n")
@@ -288,12 +288,12 @@ class Commands:
             labels[key] = value
         resource["metadata"]["labels"] = labels
         try:
-            refuse_change(resource, "apply or replace")
+            reject_change(resource, "apply or replace")
             await self._client.update(resource)
         except PodwireError as error:
             raise UsageError(f"failed to update {who}, label not changed: {error}") from None
-        said = f"removed label {key} from" if args.remove else f"{done} label {key} on"
-        self._console.out(f"Successfully {said} {who}\n")
+        summary = f"removed label {key} from" if args.remove else f"{done} label {key} on"
+        self._console.out(f"Successfully {summary} {who}\n")
         return 0
 
     async def _change(
@@ -310,7 +310,7 @@ class Commands:
         done = 0
         for resource in resources:
             try:
-                refuse_change(resource, _REFUSED_AS[verb])
+                reject_change(resource, _REJECTED_AS[verb])
                 await act(resource)
             except AlreadyExistsError as error:
                 if not skip:

@@ -194,7 +194,7 @@ async def _run(args: argparse.Namespace, env: Environment) -> int:
 
 async def _node_status(env: Environment) -> int:
     try:
-        lines = await env.ask_bird(node_status.QUESTION)
+        lines = await env.ask_bird(node_status.COMMAND)
     except OSError:
         env.console.out(node_status.render(None))
         return 0

@@ -1,16 +1,16 @@
 """felix as a daemon: follows the datastore and reconciles the kernel (shell).
 
 A change of the datastore only wakes the one task that reconciles: it reads everything into a state,
-computes what the kernel must contain and applies what differs.  All changes that arrive meanwhile
-are handled by its next run.
+computes what the kernel must contain and applies what differs.  All changes that arrive during a
+run are handled by the next.
 
-Only a changed resource is parsed again, and one that says the same as before to felix is no change.
-A pod of another node costs one look at each IP set, whatever the numbers of pods and nodes are
-(``core/elsewhere.py``).  Another node costs itself and its blocks, and a block itself
-(``core/other_nodes.py``).  Any other change takes a look at this node's pods, and at all policies,
-nodes and blocks; the pause after it grows with the time that took, and with the number of nodes.
-A policy ends that pause: pods start within milliseconds, and one that is made after a policy is to
-meet it.
+Only a changed resource is parsed again, and it is ignored if felix's view of it is unchanged.  A
+pod of another node costs one check per IP set, whatever the numbers of pods and nodes are
+(``core/elsewhere.py``).  A node change recomputes that node and its blocks, a block change that
+block (``core/other_nodes.py``).  Any other change scans this node's pods and all policies, nodes
+and blocks; the pause after it grows with the scan's duration and the number of nodes.  A policy
+change interrupts the pause: pods start within milliseconds, and a policy must apply to pods created
+after it.
 """
 
 from __future__ import annotations
@@ -123,8 +123,8 @@ class _Felix:
             self._dirty.set()
 
     def _blocks_changed(self, keys: tuple[str, ...]) -> None:
-        news = self._reader.note_blocks(self._blocks.items, keys)
-        if self._applied is None or (news and self._applied.vxlan_enabled):
+        has_changes = self._reader.note_blocks(self._blocks.items, keys)
+        if self._applied is None or (has_changes and self._applied.vxlan_enabled):
             self._read_again()
         elif self._others.have_changed:
             self._dirty.set()
@@ -135,14 +135,14 @@ class _Felix:
 
     async def _sync_loop(self, group: asyncio.TaskGroup) -> None:
         await self._mirror.synced.wait()
-        first, anew = True, True
+        first, resync = True, True
         while True:
             self._dirty.clear()
             began = self._env.clock.monotonic()
             complete = False
             state = self._applied
             is_simple = self._me is not None and not self._others.are_entangled
-            if state is None or anew or self._is_stale or not is_simple:
+            if state is None or resync or self._is_stale or not is_simple:
                 state = self._read()
             if state.vxlan_enabled and not self._follows_blocks:
                 self._follows_blocks = True
@@ -150,7 +150,7 @@ class _Felix:
                 await self._blocks.synced.wait()
                 state = self._read()
             try:
-                complete = self._sync(state, anew=anew)
+                complete = self._sync(state, resync=resync)
             except PodwireError as error:
                 self._log_error(str(error))
             else:
@@ -163,9 +163,9 @@ class _Felix:
                 async with asyncio.timeout(self._config.resync_s if complete else RETRY_S):
                     await self._dirty.wait()
                     # After an error it is not known what the kernel has.
-                    anew = bool(self._last_error)
+                    resync = bool(self._last_error)
             except TimeoutError:
-                anew = True
+                resync = True
 
     async def _rest(self, took_s: float) -> None:
         with contextlib.suppress(TimeoutError):
@@ -182,11 +182,11 @@ class _Felix:
         self._me, self._nodes = state.this_node(), len(state.nodes)
         return state
 
-    def _sync(self, state: State, *, anew: bool) -> bool:
-        """Apply a state; unless ``anew``, only if it differs from the one applied last."""
+    def _sync(self, state: State, *, resync: bool) -> bool:
+        """Apply a state; unless ``resync``, only if it differs from the one applied last."""
         self._log_warnings(state)
         applied, self._applied = self._applied, None
-        if not anew and (state is applied or (state == applied and not self._is_ahead)):
+        if not resync and (state is applied or (state == applied and not self._is_ahead)):
             self._dataplane.apply_elsewhere()
             if self._others.have_changed and self._me is not None:
                 self._is_ahead = True
@@ -197,9 +197,11 @@ class _Felix:
             self._applied = state
             return True
         self._is_ahead = False
-        known = self._dataplane.refused
-        complete = self._dataplane.apply(compute(state), insert=state.settings.insert, anew=anew)
-        for text in self._dataplane.refused:
+        known = self._dataplane.rejected
+        complete = self._dataplane.apply(
+            compute(state), insert=state.settings.insert, resync=resync
+        )
+        for text in self._dataplane.rejected:
             if text not in known:
                 self._env.log.error("felix: dataplane update failed: %s", text)
         self._last_error = ""
@@ -224,7 +226,7 @@ class _Felix:
 
     def _log_warnings(self, state: State) -> None:
         """Log once what felix does not enforce."""
-        for text in state.refused:
+        for text in state.rejected:
             if text not in self._warnings:
                 self._env.log.warning("felix: %s", text)
-        self._warnings = state.refused
+        self._warnings = state.rejected

@@ -254,9 +254,9 @@ class Assigner:
         node, held = snapshot.one(3), snapshot.one(5)
         affinities = read_affinities(claims)
         blocks = _by_cidr(kvp for found in known for kvp in found)
-        unread = [each.cidr for each in affinities if each.cidr not in seen]
-        if unread:
-            blocks |= await self.some_blocks(unread)
+        missing_cidrs = [each.cidr for each in affinities if each.cidr not in seen]
+        if missing_cidrs:
+            blocks |= await self.some_blocks(missing_cidrs)
         self._seen[request.host, request.version] = tuple(each.cidr for each in affinities)
         return View(
             _config(config),
@@ -298,7 +298,7 @@ class Assigner:
         return float("inf") if claimed is None else self._clock.time() - claimed
 
     async def reclaim(self, host: str, cidr: Prefix, sequence_number: int) -> bool:
-        """Release another host's empty block; returns False if it has changed meanwhile."""
+        """Release another host's empty block; returns False if it has changed concurrently."""
         try:
             await self._affinities.release(
                 host, cidr, must_be_empty=True, sequence_number=sequence_number

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Addr, Prefix
 
 # Handles that are updated in one transaction with their block: etcd's limit, less the block.
-HANDLES_AT_ONCE: Final = MAX_TXN_OPS - 1
+HANDLES_PER_TXN: Final = MAX_TXN_OPS - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +192,7 @@ class Releaser:
             freed = release(block)
             if len(block.unallocated) == before:
                 return True
-            together = dict(list(freed.items())[:HANDLES_AT_ONCE])
+            together = dict(list(freed.items())[:HANDLES_PER_TXN])
             try:
                 await self._datastore.commit(
                     _block_write(kvp, block), *await self._handle_writes(together, cidr, known)
@@ -201,7 +201,7 @@ class Releaser:
                 known = None
                 continue
             self._on_release(cidr)
-            for handle, count in list(freed.items())[HANDLES_AT_ONCE:]:
+            for handle, count in list(freed.items())[HANDLES_PER_TXN:]:
                 await self._decrement_handle(handle, cidr, count)
             await self._release_unselected(block, pools)
             return True
@@ -223,11 +223,11 @@ class Releaser:
         self, freed: dict[str, int], cidr: Prefix, known: Handle | None
     ) -> list[Write]:
         handles = [handle for handle, count in freed.items() if handle and count]
-        unread = [each for each in handles if known is None or each != known.handle_id]
+        others = [each for each in handles if known is None or each != known.handle_id]
         found: dict[str, Handle | None] = {known.handle_id: known} if known is not None else {}
-        if unread:
-            snapshot = await self._datastore.read(*(Query(handle_key(each)) for each in unread))
-            for index, handle in enumerate(unread):
+        if others:
+            snapshot = await self._datastore.read(*(Query(handle_key(each)) for each in others))
+            for index, handle in enumerate(others):
                 kvp = snapshot.one(index)
                 found[handle] = Handle.read(kvp) if kvp else None
         writes: list[Write] = []

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.rest import RestClient
 
 # Wait this long after a deletion, to handle several together.
-GATHER_S: Final = 1.0
+BATCH_S: Final = 1.0
 # After a failed sync; upstream's backoff grows from milliseconds to 30 s.
 RETRY_S: Final = 5.0
 
@@ -108,7 +108,7 @@ class InformerView:
 
 
 def pod_facts(pod: Mapping[str, Any]) -> PodFacts:
-    """A Pod's node and addresses; a pod that has ended uses none."""
+    """A Pod's node and addresses; a terminated pod uses none."""
     status = pod.get("status") or {}
     node = str((pod.get("spec") or {}).get("nodeName") or "")
     if status.get("phase") in ("Succeeded", "Failed"):
@@ -165,13 +165,13 @@ class NodeController:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._wake.wait()
-                await asyncio.sleep(GATHER_S)
+                await asyncio.sleep(BATCH_S)
             self._wake.clear()
 
     async def sync(self) -> Garbage:
         """Find garbage once and release it."""
         nodes = await self._delete_nodes(self._view.nodes())
-        garbage = self._garbage.look(
+        garbage = self._garbage.scan(
             await self._ipam.blocks(), self._view.pods(), nodes, now=self._clock.monotonic()
         )
         await self._release(garbage, nodes)
@@ -219,7 +219,7 @@ class NodeController:
         leaks = garbage.leaks
         if alive:
             blocks, now = await self._ipam.blocks(), self._clock.monotonic()
-            again = self._garbage.look(blocks, {**self._view.pods(), **alive}, nodes, now=now)
+            again = self._garbage.scan(blocks, {**self._view.pods(), **alive}, nodes, now=now)
             leaks = tuple(leak for leak in leaks if leak in again.leaks)
         self._log.info("releasing %d leaked addresses", len(leaks))
         outcome = await self._ipam.release_ips(*leaks)

@@ -3,8 +3,8 @@
 Upstream has a controller for each kind.  Here one task compares all objects on both sides and
 writes what differs, each by compare-and-swap, so it does no harm if two of them run.
 
-A change of a pod or Node costs a look at it alone, however many there are; that of a namespace,
-account or policy a look at all objects.
+A change of a pod or Node compares only that object; a change of a namespace, service account or
+policy compares all objects.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.informer import SharedInformers
 
 # Wait this long after a change, to handle several together.
-GATHER_S: Final = 0.01
+BATCH_S: Final = 0.01
 # After an update conflict or an error of etcd.
 RETRY_S: Final = 0.5
 # How often everything is compared without a change (upstream's reconcilerPeriod, 5 minutes).
@@ -68,7 +68,7 @@ class PolicyController:
         self._on_synced = on_synced
         self._dirty = asyncio.Event()
         self._changes = Changes()
-        self._refused: set[str] = set()
+        self._rejected: set[str] = set()
         self._mirror = Mirror(datastore, PREFIXES, self._keys_changed, log)
         self._namespaces = informers.informer(NAMESPACES)
         self._accounts = informers.informer(SERVICEACCOUNTS)
@@ -81,7 +81,7 @@ class PolicyController:
         self._pods.add_handler(self._owner_changed)
 
     def _object_changed(self, event: str, old: object, new: object) -> None:
-        self._changes.needs_whole = True
+        self._changes.needs_full_sync = True
         self._dirty.set()
 
     def _owner_changed(self, event: str, old: object, new: dict[str, Any] | None) -> None:
@@ -113,7 +113,7 @@ class PolicyController:
         while True:
             self._dirty.clear()
             settled = await self._sync()
-            self._changes.needs_whole |= not settled
+            self._changes.needs_full_sync |= not settled
             if first and settled:
                 first = False
                 self._on_synced()
@@ -121,19 +121,19 @@ class PolicyController:
                 async with asyncio.timeout(RESYNC_S if settled else RETRY_S):
                     await self._dirty.wait()
             except TimeoutError:
-                self._changes.needs_whole = True
+                self._changes.needs_full_sync = True
                 continue
-            await asyncio.sleep(GATHER_S)
+            await asyncio.sleep(BATCH_S)
 
     def _plan(self) -> Writes:
         owners, keys = self._changes.take()
         items = self._mirror.items
-        if not self._changes.needs_whole:
+        if not self._changes.needs_full_sync:
             pods = (self._pods.lister.get(*owner) for owner in owners if owner[0])
             nodes = (self._nodes.lister.get(*owner) for owner in owners if not owner[0])
             some = Cluster(pods=tuple(filter(None, pods)), nodes=tuple(filter(None, nodes)))
             return plan(some, {key: items[key] for key in keys})
-        self._changes.needs_whole = False
+        self._changes.needs_full_sync = False
         cluster = Cluster(
             tuple(self._namespaces.lister.list()),
             tuple(self._accounts.lister.list()),
@@ -166,14 +166,14 @@ class PolicyController:
             return True
         except UsageError as error:
             # Retrying does not help; logged once for each object.
-            if label not in self._refused:
-                self._refused.add(label)
+            if label not in self._rejected:
+                self._rejected.add(label)
                 self._log.error("cannot write %s: %s", label, error)
             return True
         except (DatastoreError, EtcdError) as error:
             self._log.log(level_of(error, logging.INFO), "%s: %s; retrying", label, error)
             return False
-        self._refused.discard(label)
+        self._rejected.discard(label)
         return True
 
     async def _delete(self, resource: Resource) -> None:

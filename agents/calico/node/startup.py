@@ -61,7 +61,7 @@ async def start_node(
 ) -> Resource:
     """Create missing resources and return the Node; UsageError if another node has the address.
 
-    It can run on all nodes at once, and runs at every start.
+    It can run on all nodes concurrently, and runs at every start.
     """
     await _ensure_cluster_information(resources, rng)
     if facts.pool_cidr:

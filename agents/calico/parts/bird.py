@@ -111,7 +111,7 @@ class NodeBird:
             await asyncio.sleep(RESPAWN_S)
 
     async def _run_once(self, env: RoleEnv, *, recover: bool) -> None:
-        """Run bird until it is told to end; raises UsageError if the port is in use."""
+        """Run bird until it is stopped; raises UsageError if the port is in use."""
         assert self._speaker_config is not None
         try:
             self._start_observers(env)
@@ -255,8 +255,8 @@ class NodeBird:
         return () if self._bfd is None else self._bfd.rows()
 
     async def _wait_for_peers(self, env: RoleEnv, daemon: BirdDaemon) -> None:
-        if late := await until_established(daemon.speaker, self._established):
-            env.log.warning("BGP not established with %s", ", ".join(late))
+        if pending := await until_established(daemon.speaker, self._established):
+            env.log.warning("BGP not established with %s", ", ".join(pending))
         self.has_peers.set()
         env.ready("bird is listening for BGP")
 

@@ -54,7 +54,7 @@ async def run(args: argparse.Namespace, cluster: Cluster) -> int:
     node = _node(status, cluster.name, args.node)
 
     async def ask_bird(line: str) -> list[str]:
-        return await ask(node["bird_ctl"], line)
+        return await query_bird(node["bird_ctl"], line)
 
     console = Console(_out, _err, read_text_file, _write)
     access = _access(status["etcd"], args.password)
@@ -95,7 +95,7 @@ def _access(etcd: dict[str, Any], password: str) -> EtcdAccess:
     return EtcdAccess.parse(password=password if known["user"] else "", **known)
 
 
-async def ask(path: str, line: str) -> list[str]:
+async def query_bird(path: str, line: str) -> list[str]:
     """Send a command to BIRD's control socket; returns the reply without its last line.
 
     Raises OSError if BIRD does not answer in time.

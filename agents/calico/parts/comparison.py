@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 REFLECTORS: Final = 2
 # The address of a deleted pod is free moments later.
 EMPTY_S: Final = 10.0
-LOOK_S: Final = 0.1
+POLL_S: Final = 0.1
 
 
 async def prepare(
@@ -60,5 +60,5 @@ async def release_block(endpoint: str, address: str, clock: Clock) -> bool:
                     with contextlib.suppress(BlockNotEmptyError):
                         await ipam.release_block_affinity(block, must_be_empty=True)
                         return True
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         return False

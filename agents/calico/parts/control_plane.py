@@ -42,7 +42,7 @@ class CalicoControlPlane(ControlPlaneNetwork):
         self.admissions = {crds.GROUP: calico_admission}
 
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
-        """Run Calico's own controllers beside Kubernetes'."""
+        """Run Calico's own controllers alongside Kubernetes'."""
         await plane.serving.wait()
         from podwire.agents.calico.kubecontrollers.daemon import (
             KubeControllersConfig,

@@ -21,7 +21,7 @@ from podwire.agents.calico.felix.core.compute import compute
 from podwire.agents.calico.felix.core.model import Pool, State
 from podwire.agents.calico.felix.core.reading import PREFIXES as FELIX_PREFIXES
 from podwire.agents.calico.felix.core.reading import prefixes_alone
-from podwire.agents.calico.felix.core.tables import whole_text
+from podwire.agents.calico.felix.core.tables import full_text
 from podwire.agents.calico.felix.daemon import FelixConfig, run_felix
 from podwire.agents.calico.ipam.core import gorand
 from podwire.agents.calico.ipam.ipam import Ipam
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 RETRY_S: Final = 0.2
 # Concurrent requests to the API server, for the Namespaces and annotations of new pods.
 MAX_REQUESTS: Final = 2
-# Calico's timers, but connect at once: a node listens before the others learn of it.
+# Calico's timers, but connect immediately: a node listens before the others learn of it.
 TIMERS: Final = dataclasses.replace(CALICO_TIMERS, first_delay_s=0.0)
 
 
@@ -63,7 +63,7 @@ def warm_up(network: Calico) -> None:
     """Compute what is the same on every node, once in the process that they are forked from."""
     gorand.prepare()
     pool = Pool(network.pod_cidr, network.ipip_mode, network.vxlan_mode, network.nat_outgoing)
-    learn_rules(whole_text(compute(State("node", pools=(pool,))).tables))
+    learn_rules(full_text(compute(State("node", pools=(pool,))).tables))
 
 
 class CalicoNetwork(NodeNetwork):

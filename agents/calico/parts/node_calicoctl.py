@@ -25,10 +25,10 @@ def calicoctl_command(
     """The command of the node whose BIRD has the control socket ``bird`` on the host."""
 
     async def run(ctx: ShellContext, argv: list[str]) -> int:
-        # Imported for whoever uses it: nodes pay for what they import.
+        # Imported lazily: every import costs memory in each node.
         from podwire.agents.calico.ctl.commands import Console
         from podwire.agents.calico.ctl.main import Environment, run_calicoctl
-        from podwire.agents.calico.parts.calicoctl import ask
+        from podwire.agents.calico.parts.calicoctl import query_bird
 
         given = await _read_input(ctx) if "-" in argv else ""
 
@@ -47,7 +47,7 @@ def calicoctl_command(
                 raise UsageError(f"{name}: {os_error_text(error)}") from None
 
         async def ask_bird(line: str) -> list[str]:
-            return await ask(str(bird), line)
+            return await query_bird(str(bird), line)
 
         console = Console(ctx.out, ctx.err, read, write)
         return await run_calicoctl(argv[1:], Environment(datastore, clock, rng, console, ask_bird))

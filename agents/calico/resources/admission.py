@@ -36,13 +36,13 @@ class Findings(NamedTuple):
 def admit(new: Resource, old: Resource | None, others: Iterable[Resource]) -> Findings:
     """Validate a resource; ``old`` is what it replaces, ``others`` are all of its kind."""
     try:
-        return _judge(new, old, others)
+        return _validate(new, old, others)
     except RecursionError:
         # Nested deeper than Python's stack allows; no field of Calico's is.
         return Findings((), (ErroredField("Spec", "is nested too deeply"),), ())
 
 
-def _judge(new: Resource, old: Resource | None, others: Iterable[Resource]) -> Findings:
+def _validate(new: Resource, old: Resource | None, others: Iterable[Resource]) -> Findings:
     broken: tuple[ErroredField, ...] = ()
     try:
         ready = prepare(new)

@@ -22,8 +22,8 @@ Resource = dict[str, Any]
 
 API_VERSION: Final = "projectcalico.org/v3"
 ROOT: Final = "/calico/resources/v3/projectcalico.org/"
-# Annotation of Calico's Node: the labels last copied from Kubernetes' Node.  It tells labels that
-# were removed there from labels that were added with calicoctl.
+# Annotation of Calico's Node: the labels last copied from Kubernetes' Node.  It separates labels
+# removed there from labels added with calicoctl.
 KUBE_LABELS: Final = "projectcalico.org/kube-labels"
 
 

@@ -93,7 +93,7 @@ SPECS: Final[Mapping[str, Shape]] = {
         **_POLICY,
         **_leaves("doNotTrack preDNAT applyOnForward namespaceSelector"),
     },
-    # namespaceSelector is rejected with an error of its own, see validation.policy.
+    # namespaceSelector is rejected with a dedicated error, see validation.policy.
     "NetworkPolicy": {**_POLICY, "namespaceSelector": None},
     "NetworkSet": _leaves("nets"),
     "GlobalNetworkSet": _leaves("nets"),

@@ -1,7 +1,7 @@
 """libcalico's backend on etcd: JSON values under keys, changed by compare-and-swap.
 
 One transaction may read many keys (a consistent snapshot) or change many keys (all or nothing);
-every single-key verb of libcalico-go/lib/backend/etcdv3 is a special case of these.
+every single-key operation of libcalico-go/lib/backend/etcdv3 is a special case of these.
 """
 
 from __future__ import annotations
@@ -173,37 +173,37 @@ class EtcdDatastore:
         if len(queries) == 1:
             query = queries[0]
             only = await self._client.get(query.key.encode(), prefix=query.prefix)
-            return Snapshot((decode_answer(query, map(_raw, only.kvs)),), only.revision)
+            return Snapshot((decode_response(query, map(_raw, only.kvs)),), only.revision)
         results: list[tuple[KVPair, ...]] = []
         revision = 0
         for at in range(0, len(queries), MAX_TXN_OPS):
             part = queries[at : at + MAX_TXN_OPS]
             # Later parts are read at the first part's revision: one snapshot.
-            answer = await self._client.txn(
+            txn_result = await self._client.txn(
                 success=[
                     EtcdGet(query.key.encode(), prefix=query.prefix, revision=revision)
                     for query in part
                 ]
             )
-            revision = revision or answer.revision
-            for query, response in zip(part, answer.responses, strict=True):
+            revision = revision or txn_result.revision
+            for query, response in zip(part, txn_result.responses, strict=True):
                 assert isinstance(response, RangeResult)
-                results.append(decode_answer(query, map(_raw, response.kvs)))
+                results.append(decode_response(query, map(_raw, response.kvs)))
         return Snapshot(tuple(results), revision)
 
     async def commit(self, *writes: Write) -> int:
         """See ``Datastore.commit``."""
         keyed = [write for write in writes if not isinstance(write, Unchanged)]
-        answer = await self._client.txn(
+        txn_result = await self._client.txn(
             compare=[compare for write in writes for compare in _conditions(write)],
             success=[operation for write in writes for operation in _operations(write)],
             failure=[EtcdGet(key_of(write).encode(), keys_only=True) for write in keyed],
         )
-        if answer.succeeded:
-            return answer.revision
+        if txn_result.succeeded:
+            return txn_result.revision
         revisions = {
             key_of(write): response.kvs[0].mod_revision if response.kvs else 0
-            for write, response in zip(keyed, answer.responses, strict=True)
+            for write, response in zip(keyed, txn_result.responses, strict=True)
             if isinstance(response, RangeResult)
         }
         raise commit_error(writes, revisions)
@@ -325,7 +325,7 @@ def decode(key: str, data: bytes) -> Any:
         raise ParsingError(key, data[:200].decode(errors="replace"), str(error)) from None
 
 
-def decode_answer(query: Query, found: Iterable[tuple[str, bytes, int]]) -> tuple[KVPair, ...]:
+def decode_response(query: Query, found: Iterable[tuple[str, bytes, int]]) -> tuple[KVPair, ...]:
     """Decode (key, data, revision); ParsingError only for a query of one key."""
     pairs: list[KVPair] = []
     for key, data, revision in found:

@@ -26,7 +26,7 @@ class Mirror:
     """All keys under some prefixes of ``/calico/``.
 
     ``items`` holds the current keys.  ``on_change`` is called from the task of ``run`` with the
-    keys that changed, the first time with all keys; it must return at once, so it should only note
+    keys that changed, the first time with all keys; it must not block, so it should only note
     the keys and wake another task.  Changes of resources arrive in the order they were made;
     changes under other prefixes are ordered only within their prefix.  Several readers of one
     process can ``subscribe`` and so share one copy and one watch.
@@ -75,7 +75,7 @@ class Mirror:
             try:
                 return await self._read(prefixes or self._prefixes)
             except EtcdError as error:
-                self._log_refusal(error)
+                self._log_rejection(error)
             await asyncio.sleep(RETRY_S)
 
     async def run(self, *, has_read: bool = False) -> None:
@@ -99,11 +99,11 @@ class Mirror:
             except* CompactedError as lost:
                 text = str(lost.exceptions[0])
                 self._log.warning("watch of %s: %s; relisting", self._prefixes[0], text)
-            except* EtcdError as refused:
-                self._log_refusal(refused.exceptions[0])
+            except* EtcdError as rejected:
+                self._log_rejection(rejected.exceptions[0])
                 await asyncio.sleep(0.0 if task.cancelling() else RETRY_S)
 
-    def _log_refusal(self, error: Exception) -> None:
+    def _log_rejection(self, error: Exception) -> None:
         self._log.log(level_of(error), "datastore: %s; retrying in %s s", error, RETRY_S)
 
     async def _read(self, prefixes: Sequence[str]) -> None:
@@ -146,7 +146,7 @@ class Mirror:
 def _watches(prefixes: Sequence[str]) -> list[tuple[str, ...]]:
     """The prefixes that share a watch: those of resources.
 
-    The keys beside the others are mostly other nodes' IPAM data: a shared watch would wake every
+    The remaining keys are mostly other nodes' IPAM data: a shared watch would wake every
     node at every address assignment.
     """
     resources = tuple(prefix for prefix in prefixes if prefix.startswith(RESOURCES))

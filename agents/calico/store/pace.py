@@ -19,7 +19,7 @@ MAX_PAUSE_S: Final = 0.1
 # next run starts after this many times the duration of the last one.
 REST_FACTOR: Final = 200
 MAX_REST_S: Final = 2.0
-# A change wakes all nodes at once.  After a run, a node leaves the processors to the others for as
+# A change wakes all nodes together.  After a run, a node leaves the CPUs to other nodes for as
 # long as their runs take, but at most for this long.
 MAX_YIELD_S: Final = 2.0
 
@@ -38,7 +38,7 @@ class Pace:
     async def rest(self, took_s: float, changed: asyncio.Event, nodes: int = 1) -> None:
         """Wait until changes pause, or long enough; ``changed`` stays set if it was.
 
-        ``took_s`` is the duration of the last run, ``nodes`` how many nodes reconcile at once.
+        ``took_s`` is the duration of the last run, ``nodes`` how many nodes reconcile concurrently.
         """
         pause_s = min(max(self.settle_s, PAUSE_FACTOR * took_s), MAX_PAUSE_S)
         until = self.monotonic() + min(REST_FACTOR * took_s, MAX_REST_S)

@@ -1,4 +1,4 @@
-"""flannel in etcd, beside its daemons: the network configuration, and leases that must go."""
+"""The control plane's work on flannel's etcd keys: network configuration and lease removal."""
 
 from __future__ import annotations
 

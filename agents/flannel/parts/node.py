@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SUBNET_FILE: Final = "run/flannel/subnet.env"
 # The options of CoreOS' flanneld unit.
 OPTIONS_FILE: Final = "run/flannel/options.env"
-# flanneld ends when its lease is revoked.  On a real node, its supervisor restarts it this soon.
+# flanneld exits when its lease is revoked.  On a real node, its supervisor restarts it this soon.
 RESTART_S: Final = 1.0
 
 
@@ -71,7 +71,7 @@ class FlannelNetwork(NodeNetwork):
         return self._subnets
 
     async def run(self, daemon_env: DaemonEnv) -> None:
-        """Run flanneld, and restart it when it ends."""
+        """Run flanneld, and restart it when it exits."""
         config = self._machine.config
         flannel = FlannelConfig(
             etcd_endpoints=config.etcd_endpoints,

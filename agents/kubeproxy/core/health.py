@@ -1,4 +1,4 @@
-"""What kube-proxy answers to health checks; pure."""
+"""kube-proxy's responses to health checks; pure."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def local_endpoints(backends: Iterable[Backends]) -> int:
     )
 
 
-def _answer(status: int, body: Any, *headers: str) -> bytes:
+def _response(status: int, body: Any, *headers: str) -> bytes:
     text = json.dumps(body, indent="\t")
     reason = "OK" if status == 200 else "Service Unavailable"
     lines = [
@@ -42,7 +42,7 @@ def _answer(status: int, body: Any, *headers: str) -> bytes:
     return "\r\n".join([*lines, "", text]).encode()
 
 
-def answer_service(service: ServiceHealth) -> bytes:
+def service_response(service: ServiceHealth) -> bytes:
     """The response at a healthCheckNodePort: 200 if this node takes the Service's traffic."""
     body = {
         "service": {"namespace": service.namespace, "name": service.name},
@@ -50,10 +50,10 @@ def answer_service(service: ServiceHealth) -> bytes:
         "serviceProxyHealthy": True,
     }
     weight = f"X-Load-Balancing-Endpoint-Weight: {service.endpoints}"
-    return _answer(200 if service.endpoints else 503, body, weight)
+    return _response(200 if service.endpoints else 503, body, weight)
 
 
-def answer_mode(target: str, mode: str) -> bytes:
+def mode_response(target: str, mode: str) -> bytes:
     """The response at kube-proxy's port for metrics, of which only the mode is there."""
     if target != "/proxyMode":
         return b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
@@ -63,7 +63,7 @@ def answer_mode(target: str, mode: str) -> bytes:
     return f"{head}\r\nConnection: close\r\n\r\n{mode}".encode()
 
 
-def answer_healthz(now: float) -> bytes:
+def healthz_response(now: float) -> bytes:
     """The response of kube-proxy's own ``/healthz``."""
     at = format_time(now)
-    return _answer(200, {"lastUpdated": at, "currentTime": at, "nodeEligible": True})
+    return _response(200, {"lastUpdated": at, "currentTime": at, "nodeEligible": True})

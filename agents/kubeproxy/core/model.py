@@ -275,7 +275,7 @@ def _read_endpoints(
             continue
         # Only the first address is used: consumers may treat the rest as the same endpoint.
         text = f"{addresses[0]}:{port}"
-        # One invalid address would make iptables-restore refuse the rules of all services.
+        # One invalid address would make iptables-restore reject the rules of all services.
         if not (text in known_plain or text in known_others or _IPV4_PORT.match(text)):
             continue
         is_local = entry.get("nodeName") == node_name
@@ -296,13 +296,13 @@ def _read_endpoints(
     return found
 
 
-def join_slices(pieces: Iterable[Mapping[Key, Backends]]) -> dict[Key, Backends]:
+def join_slices(slices: Iterable[Mapping[Key, Backends]]) -> dict[Key, Backends]:
     """Merge what ``read_slice`` gave; the last entry for an address wins.
 
     Takes some 50 ns an endpoint: only addresses that are in two slices need a closer look.
     """
     parts: dict[Key, list[Backends]] = {}
-    for piece in pieces:
+    for piece in slices:
         for key, part in piece.items():
             parts.setdefault(key, []).append(part)
     return {key: _join(of_key) for key, of_key in parts.items()}

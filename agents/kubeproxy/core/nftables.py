@@ -165,7 +165,7 @@ def _shared_chains(node: NodeConfig) -> dict[str, Chain]:
 
 @dataclass(frozen=True, slots=True)
 class PortParts:
-    """What one service port has in the table, beside the chains of its endpoints."""
+    """What one service port has in the table, apart from the chains of its endpoints."""
 
     chains: dict[str, Chain] = field(default_factory=dict)
     elements: dict[tuple[str, Key], Element] = field(default_factory=dict)
@@ -217,7 +217,7 @@ class _PortBuilder:
                 chains[name] = Chain([*before, *self._balance(endpoints)])
 
     def _dispatch(self, internal: str) -> None:
-        """Say where packets to the port's addresses go, or that they end here."""
+        """Add the verdict for packets to the port's addresses: forward or discard."""
         service, chosen = self._service, self._chosen
         lost = Element(DropIt() if chosen.any else Go(REJECT), service.key.text())
         to_external = Element(Go(self._external))

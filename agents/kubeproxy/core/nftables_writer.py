@@ -33,7 +33,7 @@ class _Written(NamedTuple):
 
 
 class NftablesWriter:
-    """Knows what a table has, and says how it gets to what is wanted."""
+    """Tracks a table's contents, and computes the changes that lead to the desired state."""
 
     def __init__(self, node: NodeConfig, table: Table) -> None:
         self._node = node
@@ -65,7 +65,7 @@ class NftablesWriter:
         had = {*old.chosen.cluster, *old.chosen.local} if old is not None else set()
         has = {*new.chosen.cluster, *new.chosen.local} if new is not None else set()
         if old is None or new is None or old.service.affinity_s != new.service.affinity_s:
-            # Beside the service's name, the chains of endpoints depend on its affinity alone.
+            # Apart from the service's name, the chains of endpoints depend on its affinity alone.
             stay = set()
         else:
             stay = had & has
@@ -103,7 +103,7 @@ class NftablesWriter:
         change.chains |= dict.fromkeys(before.chains) | after.chains
         for place, element in before.elements.items():
             if place not in after.elements:
-                # Another port may have taken it over meanwhile.
+                # Another port may have taken it over by now.
                 in_table = self._table.maps[place[0]].elements.get(place[1])
                 if change.elements.get(place, in_table) == element:
                     change.elements[place] = None

@@ -1,18 +1,18 @@
-"""How long kube-proxy rests between two syncs; pure.
+"""How long kube-proxy pauses between two syncs; pure.
 
-A change after a quiet time is applied at once, and in a roll-out many are applied together
-(kubernetes, pkg/util/async/bounded_frequency_runner.go).
+A change after an idle period is applied immediately; those of a rollout are batched (kubernetes,
+pkg/util/async/bounded_frequency_runner.go).
 """
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-# A rest is at least so many times as long as the sync before it: with little processor time, nodes
+# A pause is at least this many times as long as the sync before it: with little CPU time, nodes
 # make fewer syncs of more changes.
 PER_SYNC: Final = 4.0
-# While changes go on, each rest is so many times as long as the one before.  That is for endpoints:
-# a changed service ends a grown rest.
+# While changes continue, each pause grows by this factor.  That applies to endpoints only:
+# a changed service interrupts an extended pause.
 GROWTH: Final = 2.0
 # Up to this, which is also how late the last change of a roll-out may come; upstream's
 # minSyncPeriod is 1 s.

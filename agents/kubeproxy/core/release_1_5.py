@@ -1,7 +1,7 @@
 """The rules of kube-proxy 1.5 in iptables mode (pure).
 
 After syncProxyRules of kubernetes 1.5, pkg/proxy/iptables/proxier.go.  The chains KUBE-MARK-DROP
-and KUBE-FIREWALL, which that release's kubelet makes, are part of the rules here.
+and KUBE-FIREWALL, which that release's kubelet creates, are part of the rules here.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _PORTALS: Final = comment("kubernetes service portals")
 JUMPS: Final = (
     Jump("filter", "OUTPUT", names.SERVICES, _PORTALS),
     # Of a later release: without it, pods' connections to a Service that has no endpoints yet are
-    # lost and not refused, and go on being lost when it has some.
+    # dropped, not rejected, and are still dropped when it has some.
     Jump("filter", "FORWARD", names.SERVICES, _PORTALS),
     Jump("filter", "INPUT", names.FIREWALL, ""),
     Jump("filter", "OUTPUT", names.FIREWALL, ""),
@@ -127,8 +127,8 @@ class _PortBuilder:
         for ip in service.external_ips:
             match = _match(service, ip)
             self.nat.rule(names.SERVICES, text, match, f"-j {names.MARK_MASQ}")
-            outside = "-m physdev ! --physdev-is-in -m addrtype ! --src-type LOCAL"
-            self.nat.rule(names.SERVICES, text, match, outside, f"-j {chain}")
+            external = "-m physdev ! --physdev-is-in -m addrtype ! --src-type LOCAL"
+            self.nat.rule(names.SERVICES, text, match, external, f"-j {chain}")
             to_local = "-m addrtype --dst-type LOCAL"
             self.nat.rule(names.SERVICES, text, match, to_local, f"-j {chain}")
 

@@ -1,15 +1,14 @@
 """What kube-proxy writes when service ports change: rules of the changed ones only; pure.
 
-A service port has chains of its own, and rules in chains that all share, such as KUBE-SERVICES.
-There each port's rules have their place in the order of names, and are inserted and deleted by
-number.
+A service port has dedicated chains, and rules in shared chains, such as KUBE-SERVICES.  There each
+port's rules have their place in the order of names, and are inserted and deleted by number.
 
 In the chain that balances a port with many endpoints, each rule's probability depends on its place.
-So that one endpoint more or less does not change all of them, its rule takes the first place, and
-the first one fills the place of a rule that goes.
+To avoid rewriting all of them, a new endpoint's rule is inserted first, and the first rule takes
+the place of a deleted one.
 
-What depends on endpoints is not written before a packet or a reader comes to the chain of their
-service (``LazyPort``).  From then on, the tables are changed as follows.
+Endpoint rules are written only when a packet or a reader reaches their service's chain
+(``LazyPort``).  From then on, the tables are changed as follows.
 
 Of N services with E endpoints each, a change of one service writes its rules, some 3 E, and a
 change of one endpoint of many writes one rule and one chain, whatever N and E are.  The rules are
@@ -162,11 +161,11 @@ class Writer:
         self._size = 0
         self._tables = {"nat": TableText(), "filter": TableText()}
         # Chains of endpoints, which need no text.  The first text has them all the same: it makes
-        # the chains that they jump to, and changes all old rules at once.
+        # the chains that they jump to, and changes all old rules together.
         self._endpoint_chains: dict[str, EndpointChain] = {}
         self._inserts: list[Insert] = []
         self._lazy_ports: dict[str, LazyPort | None] = {}
-        # Ports whose endpoints nobody has asked for.
+        # Ports whose endpoint chains are not materialized yet.
         self._lazy: dict[PortId, None] = {}
         self._is_new = True
         self._changes = 0
@@ -354,7 +353,7 @@ class Writer:
     ) -> None:
         """Write the chains that differ, and the rules in shared chains.
 
-        The chain ``balancing`` has more rules than ``old`` and ``new`` say, and as many as before.
+        The chain ``balancing`` has more rules than ``old`` and ``new`` list, and as many as before.
         """
         stay: Container[str] = ()
         if not self._is_new and all(map(self._has_plain_endpoints, (old, new))):

@@ -395,12 +395,12 @@ class TestVxlan:
             blocks=(Block(far, "a-odd"), *world.state.blocks, Block(later, "z-fine")),
         )
         plane = world.planes[0]
-        assert plane.refused == (
+        assert plane.rejected == (
             f"route {far} dev vxlan.calico: Error: Nexthop has invalid gateway.",
         )
         assert any(route.dst == later for route in world.root.routes())
         world.apply(nodes=world.state.nodes[1:-1], blocks=world.state.blocks[1:-1])
-        assert plane.refused == ()
+        assert plane.rejected == ()
 
     def test_a_pool_without_vxlan_leaves_nothing_of_it(self) -> None:
         world = World(mode="vxlanAlways")

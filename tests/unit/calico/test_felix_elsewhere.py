@@ -39,7 +39,7 @@ class Node:
 
     def sync(self, keys: list[str]) -> None:
         if self.reader.note(self.items, keys):
-            self.world.plane.apply(compute(self.reader.read(self.items)), anew=False)
+            self.world.plane.apply(compute(self.reader.read(self.items)), resync=False)
         else:
             self.world.plane.apply_elsewhere()
 
@@ -66,7 +66,7 @@ def test_sets_are_those_of_a_felix_that_reads_everything(seed: int) -> None:
         changes = range(rng.randint(1, 3))
         node.sync([node.change(anything(rng), is_there=rng.random() < 0.75) for _ in changes])
         state = read_state(node.items, "kube-0")
-        assert state.refused == ()
+        assert state.rejected == ()
         Dataplane(whole.root).apply(compute(state))
         assert sets_of(node.world) == sets_of(whole)
         seen = seen.union(*sets_of(whole).values())

@@ -154,8 +154,8 @@ def test_host_endpoints_and_other_tiers_are_named_as_not_enforced() -> None:
     }
     state = read_state(items, "kube-0")
     assert state.policies == ()
-    assert any("not on host endpoints" in text for text in state.refused)
-    assert any("only the default tier is supported" in text for text in state.refused)
+    assert any("not on host endpoints" in text for text in state.rejected)
+    assert any("only the default tier is supported" in text for text in state.rejected)
 
 
 def test_an_endpoint_s_own_labels_come_before_its_profiles() -> None:
@@ -176,7 +176,7 @@ def test_a_rule_that_asks_for_more_than_packets_tell_is_left_out_not_widened() -
     state = read_state(kvp(policy), "a")
     (read,) = state.policies
     assert [rule.source.nets for rule in read.ingress] == [("10.0.0.0/8",)]
-    assert [text.partition(" is ignored: ")[0] for text in state.refused] == [
+    assert [text.partition(" is ignored: ")[0] for text in state.rejected] == [
         "GlobalNetworkPolicy default.p: ingress rule 1",
         "GlobalNetworkPolicy default.p: ingress rule 2",
     ]

@@ -42,10 +42,10 @@ def of_pod(where: AllocationBlock, handle: str = "h", name: str = "web", node: s
 def test_an_address_goes_when_its_pod_was_gone_for_the_grace_period() -> None:
     garbage, held = IpamGarbage(), block()
     ip = of_pod(held)
-    assert garbage.look([held], {POD: PodFacts("a", (format_ip(ip),))}, NODES, now=0.0).leaks == ()
-    assert garbage.look([held], {}, NODES, now=10.0).leaks == ()
-    assert garbage.look([held], {}, NODES, now=909.0).leaks == ()
-    found = garbage.look([held], {}, NODES, now=910.0)
+    assert garbage.scan([held], {POD: PodFacts("a", (format_ip(ip),))}, NODES, now=0.0).leaks == ()
+    assert garbage.scan([held], {}, NODES, now=10.0).leaks == ()
+    assert garbage.scan([held], {}, NODES, now=909.0).leaks == ()
+    found = garbage.scan([held], {}, NODES, now=910.0)
     assert found.leaks == (ReleaseOptions(ip, "h", 100),)
     assert found.pods == (POD,)
     assert found.nodes == ()
@@ -54,20 +54,20 @@ def test_an_address_goes_when_its_pod_was_gone_for_the_grace_period() -> None:
 def test_a_pod_that_comes_back_is_suspected_anew() -> None:
     garbage, held = IpamGarbage(), block()
     of_pod(held)
-    garbage.look([held], {}, NODES, now=0.0)
-    garbage.look([held], {POD: PodFacts("a", ())}, NODES, now=800.0)
-    assert garbage.look([held], {}, NODES, now=1000.0).leaks == ()
+    garbage.scan([held], {}, NODES, now=0.0)
+    garbage.scan([held], {POD: PodFacts("a", ())}, NODES, now=800.0)
+    assert garbage.scan([held], {}, NODES, now=1000.0).leaks == ()
 
 
 def test_an_address_taken_anew_is_not_the_one_that_was_suspected() -> None:
     garbage, held = IpamGarbage(), block()
     ip = of_pod(held)
-    garbage.look([held], {}, NODES, now=0.0)
+    garbage.scan([held], {}, NODES, now=0.0)
     held.release([ReleaseOptions(ip)])
     held.sequence_number += 1
     held.unallocated.sort()
     of_pod(held, handle="h2")
-    assert garbage.look([held], {}, NODES, now=1000.0).leaks == ()
+    assert garbage.scan([held], {}, NODES, now=1000.0).leaks == ()
 
 
 @pytest.mark.parametrize(
@@ -83,15 +83,15 @@ def test_an_address_taken_anew_is_not_the_one_that_was_suspected() -> None:
 def test_a_pod_uses_its_address_only_where_it_is(facts: PodFacts, leaked: bool) -> None:
     garbage, held = IpamGarbage(), block()
     of_pod(held)
-    garbage.look([held], {POD: facts}, NODES, now=0.0)
-    assert bool(garbage.look([held], {POD: facts}, NODES, now=901.0).leaks) is leaked
+    garbage.scan([held], {POD: facts}, NODES, now=0.0)
+    assert bool(garbage.scan([held], {POD: facts}, NODES, now=901.0).leaks) is leaked
 
 
 def test_with_its_node_an_address_goes_at_once_and_the_node_is_forgotten() -> None:
     garbage, held = IpamGarbage(), block(host="gone")
     of_pod(held, node="gone")
     hold(held, "ipip-tunnel-addr-gone", node="gone", type="ipipTunnelAddress")
-    found = garbage.look([held], {}, NODES, now=0.0)
+    found = garbage.scan([held], {}, NODES, now=0.0)
     assert len(found.leaks) == 2
     assert found.nodes == ("gone",)
 
@@ -100,7 +100,7 @@ def test_a_tunnel_address_lives_as_long_as_its_node() -> None:
     garbage, held = IpamGarbage(), block()
     hold(held, "ipip-tunnel-addr-a", node="a", type="ipipTunnelAddress")
     for now in (0.0, 5000.0):
-        assert garbage.look([held], {}, NODES, now=now).leaks == ()
+        assert garbage.scan([held], {}, NODES, now=now).leaks == ()
 
 
 def test_what_nobody_can_tell_stays() -> None:
@@ -108,7 +108,7 @@ def test_what_nobody_can_tell_stays() -> None:
     held.auto_assign(1, None, None, OPEN)
     hold(held, "h", note="mine")
     for now in (0.0, 5000.0):
-        assert garbage.look([held], {}, frozenset(), now=now).leaks == ()
+        assert garbage.scan([held], {}, frozenset(), now=now).leaks == ()
 
 
 def test_a_handle_goes_whole_or_not_at_all() -> None:
@@ -116,29 +116,29 @@ def test_a_handle_goes_whole_or_not_at_all() -> None:
     of_pod(held, "h", "web")
     ip = of_pod(held, "h", "other")
     pods = {PodKey("default", "other"): PodFacts("a", (format_ip(ip),))}
-    garbage.look([held], pods, NODES, now=0.0)
-    assert garbage.look([held], pods, NODES, now=1000.0).leaks == ()
-    garbage.look([held], {}, NODES, now=1000.0)
-    assert len(garbage.look([held], {}, NODES, now=2000.0).leaks) == 2
+    garbage.scan([held], pods, NODES, now=0.0)
+    assert garbage.scan([held], pods, NODES, now=1000.0).leaks == ()
+    garbage.scan([held], {}, NODES, now=1000.0)
+    assert len(garbage.scan([held], {}, NODES, now=2000.0).leaks) == 2
 
 
 def test_an_empty_block_goes_but_never_the_last_one() -> None:
     garbage = IpamGarbage()
     one, two, other = block(), block("10.0.0.4/30"), block("10.0.0.8/30", "b")
-    assert garbage.look([one, two, other], {}, NODES, now=0.0).blocks == ()
-    assert garbage.look([one, two, other], {}, NODES, now=900.0).blocks == (one.cidr,)
+    assert garbage.scan([one, two, other], {}, NODES, now=0.0).blocks == ()
+    assert garbage.scan([one, two, other], {}, NODES, now=900.0).blocks == (one.cidr,)
     # Something came and went in between: it was not idle.
     two.sequence_number += 1
     of_pod(one)
-    assert garbage.look([one, two, other], {}, NODES, now=901.0).blocks == ()
-    assert garbage.look([one, two, other], {}, NODES, now=1801.0).blocks == (two.cidr,)
+    assert garbage.scan([one, two, other], {}, NODES, now=901.0).blocks == ()
+    assert garbage.scan([one, two, other], {}, NODES, now=1801.0).blocks == (two.cidr,)
 
 
 def test_a_grace_period_of_zero_leaves_pods_of_living_nodes_alone() -> None:
     garbage, held, idle = IpamGarbage(0.0), block(), block("10.0.0.4/30")
     of_pod(held)
     for now in (0.0, 5000.0):
-        found = garbage.look([held, idle], {}, NODES, now=now)
+        found = garbage.scan([held, idle], {}, NODES, now=now)
         assert (found.leaks, found.blocks) == ((), ())
 
 

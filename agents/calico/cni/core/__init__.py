@@ -1,1 +1,1 @@
-"""The CNI plugin's configuration, and the links and routes it makes (pure)."""
+"""The CNI plugin's configuration, and the links and routes it creates (pure)."""

@@ -148,9 +148,9 @@ def read_request(
             raise CniError(f"error parsing ipFamilies: {families}")
         if family == "IPv6":
             raise CniError("IPv6 pods are not supported: the node's network is IPv4 only")
-    asked = pod.get(f"{_ANNOTATION}ipAddrs")
+    requested_ips = pod.get(f"{_ANNOTATION}ipAddrs")
     bypass = pod.get(f"{_ANNOTATION}ipAddrsNoIpam")
-    if asked and bypass:
+    if requested_ips and bypass:
         raise CniError(
             "can't have both annotations: 'ipAddrs' and 'ipAddrsNoIpam' in use at the same time"
         )
@@ -162,7 +162,7 @@ def read_request(
     pools = pod.get(f"{_ANNOTATION}ipv4pools") or namespace.get(f"{_ANNOTATION}ipv4pools")
     mac = pod.get(f"{_ANNOTATION}hwAddr")
     return PodRequest(
-        _addresses(asked or bypass, "ipAddrs" if asked else "ipAddrsNoIpam"),
+        _addresses(requested_ips or bypass, "ipAddrs" if requested_ips else "ipAddrsNoIpam"),
         bool(bypass),
         tuple(_list(pools, "ipv4pools")) if pools else conf.ipv4_pools,
         _addresses(floating, "floatingIPs"),

@@ -1,4 +1,4 @@
-"""Make and remove the links and routes of a Calico pod in the node's kernel.
+"""Create and remove the links and routes of a Calico pod in the node's kernel.
 
 A pod has a veth without a bridge.  Its default gateway is 169.254.1.1, for which the host answers
 ARP requests (proxy_arp).  Source: projectcalico/calico

@@ -1,6 +1,6 @@
 """Keeps a node's configuration current while nodes join and leave the full mesh (pure).
 
-Each costs one session and its text, however many there are; the others' are only copied.
+Each change computes one session and its text, whatever the mesh size; other sessions are copied.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Mesh:
-    """Begins with the ``whole`` configuration that ``configs`` has made last, of the plan."""
+    """Begins with the ``full`` configuration that ``configs`` has made last, of the plan."""
 
     def __init__(
         self,
@@ -32,21 +32,21 @@ class Mesh:
         plan: BgpPlan,
         configs: SpeakerConfigs,
         passwords: Mapping[Secret, str],
-        whole: SpeakerConfig,
+        full: SpeakerConfig,
     ) -> None:
-        self._state, self._configs, self._passwords, self._whole = state, configs, passwords, whole
+        self._state, self._configs, self._passwords, self._full = state, configs, passwords, full
         # The mesh's sessions come first, in the order of their nodes' names.
         self._names = [node.name for node in state.nodes if is_in_mesh(state, plan.node, node)]
-        self._sessions = list(whole.bgp)
+        self._sessions = list(full.bgp)
         self._addresses = {peer.ip for peer in plan.peers if peer.kind == MESH}
         # Else two nodes have one address, or a session was left out or waits for its password.
         self._is_regular = (
             len(self._addresses) == len(self._names)
-            and len(whole.bgp) == len(plan.peers)
-            and not any(session.disabled for session in whole.bgp)
+            and len(full.bgp) == len(plan.peers)
+            and not any(session.disabled for session in full.bgp)
         )
         # The files leave out what BIRD would reject, and sessions whose password is missing.
-        spoken = {session.name for session in whole.bgp if not session.disabled}
+        spoken = {session.name for session in full.bgp if not session.disabled}
         peers = [peer for peer in plan.peers if peer.name in spoken]
         self._peers = [peer for peer in peers if peer.kind == MESH]
         self._plan = replace(plan, peers=tuple(peer for peer in peers if peer.kind != MESH))
@@ -64,7 +64,7 @@ class Mesh:
             self._remove(name)
         if not all(self._add(node) for node in nodes.values() if node is not None):
             return None
-        return replace(self._whole, bgp=tuple(self._sessions))
+        return replace(self._full, bgp=tuple(self._sessions))
 
     def files(self) -> dict[str, str]:
         """See ``render``."""

@@ -1,4 +1,4 @@
-"""One node's whole BGP configuration, independent of its format (pure)."""
+"""One node's complete BGP configuration, independent of its format (pure)."""
 
 from __future__ import annotations
 

@@ -34,9 +34,9 @@ from podwire.agents.bird.core.filters.language import (
 from podwire.agents.calico.confd.core import policy
 from podwire.agents.calico.confd.core.peering import GLOBAL, MESH, NODE
 from podwire.agents.calico.confd.core.route_filters import (
-    asks_peer_type,
     filter_rules,
     function_name,
+    matches_peer_type,
 )
 from podwire.agents.calico.confd.core.speaker import (
     DESCRIPTION,
@@ -231,7 +231,7 @@ def _filter_functions(plan: BgpPlan) -> list[str]:
         _function(
             function_name(name, direction),
             filter_rules(spec, direction, Const(True)),
-            "is_same_as" if asks_peer_type(spec, direction) else "",
+            "is_same_as" if matches_peer_type(spec, direction) else "",
         )
         for name, spec in plan.filters.items()
         for direction in ("import", "export")
@@ -243,7 +243,7 @@ def _calls(plan: BgpPlan, peer: Peer, direction: str, internal: str) -> str:
     """Calls of the functions of a peer's BGPFilters, with an argument if they have one."""
     return "".join(
         f"    {_symbol(function_name(name, direction))}"
-        f"({internal if asks_peer_type(plan.filters[name], direction) else ''});\n"
+        f"({internal if matches_peer_type(plan.filters[name], direction) else ''});\n"
         for name in policy.filters_of(plan, peer, direction)
     )
 

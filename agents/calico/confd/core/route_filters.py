@@ -55,7 +55,7 @@ def function_name(name: str, direction: str) -> str:
     return f"bgp_{name}_{direction}FilterV4"
 
 
-def asks_peer_type(spec: Mapping[str, Any], direction: str) -> bool:
+def matches_peer_type(spec: Mapping[str, Any], direction: str) -> bool:
     """True if a rule applies to internal or to external peers only."""
     return any(rule.get("peerType") for rule in spec.get(f"{direction}V4") or ())
 

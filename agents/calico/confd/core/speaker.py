@@ -73,7 +73,7 @@ class SpeakerConfigs:
             except UsageError as error:
                 problems.append(f"BGP peer {peer.name} is ignored: {error}")
         self._sessions, self.problems = sessions, tuple(problems)
-        return _whole(plan, tuple(self._sessions.values()), self._recovery_wait_s)
+        return _build(plan, tuple(self._sessions.values()), self._recovery_wait_s)
 
     def session(self, plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> BgpConfig:
         """One more session for the plan that was made last; raises UsageError."""
@@ -91,7 +91,7 @@ def speaker_config(
     return SpeakerConfigs().make(plan, passwords)
 
 
-def _whole(plan: BgpPlan, sessions: tuple[BgpConfig, ...], recovery_wait_s: float) -> SpeakerConfig:
+def _build(plan: BgpPlan, sessions: tuple[BgpConfig, ...], recovery_wait_s: float) -> SpeakerConfig:
     static = tuple(StaticRoute(Net.of(cidr)) for cidr in static_blackholes(plan))
     reachable = tuple(
         StaticRoute(Net.of(Prefix.single(peer.ip)), via=pack_ip(peer.reachable_by))

@@ -75,7 +75,7 @@ class State:
 
     @property
     def as_number(self) -> int:
-        """The AS number of nodes without one of their own."""
+        """The AS number of nodes that do not set one."""
         return parse_as(self.config.get("asNumber")) or DEFAULT_AS
 
     def port_of(self, node: BgpNode) -> int | None:
@@ -135,13 +135,13 @@ class StateReader:
         A node counts only if it ``matters``, as it was or as it is.  That also gets it as it is
         now, or None.
         """
-        news = False
+        has_changes = False
         for key in changed:
             kvp = items.get(key)
             now = _NOTHING if kvp is None else _read_one(kvp)
             if now == (old := self._known.get(key, _NOTHING)):
                 continue
-            news = news or any(
+            has_changes = has_changes or any(
                 matters(each.record, now.record)
                 if type(each.record) is BgpNode
                 else each != _NOTHING
@@ -151,7 +151,7 @@ class StateReader:
                 del self._known[key]
             else:
                 self._known[key] = now
-        return news
+        return has_changes
 
     def read(self, owned: Mapping[str, tuple[Prefix, ...]]) -> State:
         """The current State; ``owned`` are the blocks of hosts."""

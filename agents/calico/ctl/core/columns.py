@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 # Longer lists of networks are cut (the limit that calicoctl passes to joinAndTruncate).
 MAX_LIST: Final = 80
-_CUT: Final = "..."
+_ELLIPSIS: Final = "..."
 
 
 class Cluster(NamedTuple):
@@ -61,7 +61,7 @@ def _shortened(field: str) -> Cell:
 
     def cell(resource: Resource, cluster: Cluster) -> str:
         text = joined(resource, cluster)
-        return text if len(text) <= MAX_LIST else text[: MAX_LIST - len(_CUT)] + _CUT
+        return text if len(text) <= MAX_LIST else text[: MAX_LIST - len(_ELLIPSIS)] + _ELLIPSIS
 
     return cell
 

@@ -25,7 +25,7 @@ _OF_ONE_CLUSTER = ("namespace", "uid", "resourceVersion", "creationTimestamp")
 def read_documents(text: str) -> list[Resource]:
     """Every resource of a file: YAML documents, lists of resources, or JSON.
 
-    Raises UsageError that says which document is wrong and how.
+    Raises UsageError that names the invalid document and its error.
     """
     found: list[Resource] = []
     try:

@@ -14,7 +14,7 @@ from podwire.emulator.base.errors import PodwireError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-QUESTION: Final = "show protocols"
+COMMAND: Final = "show protocols"
 # The last line of BIRD's reply starts with this, including the space.
 END: Final = "0000 "
 _HEADINGS: Final = ("Peer address", "Peer type", "State", "Since", "Info")
@@ -26,7 +26,7 @@ _EXPECTED: Final = ["name", "proto", "table", "state", "since", "info"]
 def peers_of(lines: Sequence[str]) -> list[tuple[str, ...]]:
     """The rows of the table, in BIRD's order: address, type, state, since, info.
 
-    ``lines`` is the reply to ``QUESTION`` without its last line.  PodwireError for another format.
+    ``lines`` is the reply to ``COMMAND`` without its last line.  PodwireError for another format.
     """
     rows: list[tuple[str, ...]] = []
     for line in lines:

@@ -1,7 +1,7 @@
 """Apply felix's desired state to a node's kernel: sets, tables, devices, routes, sysctls.
 
 IP sets are created before the rules that use them and deleted after them; devices come before
-routes.  What other programs made is not changed: routes of BIRD, rules of kube-proxy, devices of
+routes.  Other programs' objects are not changed: routes of BIRD, rules of kube-proxy, devices of
 the CNI plugin.
 """
 
@@ -43,7 +43,7 @@ class Dataplane:
         """``vxlan_source_ports`` is the range that the underlay sends from."""
         self._ns = ns
         self._source_ports = vxlan_source_ports
-        self.refused: tuple[str, ...] = ()
+        self.rejected: tuple[str, ...] = ()
         # Addresses of workloads with a route, by device.
         self._addresses: dict[str, tuple[int, ...]] = {}
         self.elsewhere = Elsewhere()
@@ -53,15 +53,15 @@ class Dataplane:
         self._own_members: dict[str, set[str]] = {}
         self._tables: tuple[dict[str, TableRules], bool] | None = None
 
-    def apply(self, desired: Desired, *, insert: bool = True, anew: bool = True) -> bool:
+    def apply(self, desired: Desired, *, insert: bool = True, resync: bool = True) -> bool:
         """Apply the desired state; returns False if a device does not exist yet: try again soon.
 
-        Unless ``anew``, rules and sets are compared with those applied last instead of the
-        kernel's. ``refused`` then contains the kernel's errors for neighbours and routes; an error
+        Unless ``resync``, rules and sets are compared with those applied last instead of the
+        kernel's. ``rejected`` then contains the kernel's errors for neighbours and routes; an error
         for a device, a set or a rule raises UsageError.
         """
-        self.refused = ()
-        if anew:
+        self.rejected = ()
+        if resync:
             self._sets, self._tables = {}, None
         self._sync_sets(desired.sets)
         netfilter = self._ns.netfilter
@@ -79,10 +79,10 @@ class Dataplane:
     def apply_difference(self, difference: Difference) -> bool:
         """After ``apply``, bring in what has changed of other nodes and blocks.
 
-        Returns False if the kernel refused something: the next ``apply`` says what.
+        Returns False if the kernel rejected a change; the next ``apply`` reports which.
         """
         ns, (before, after, hosts) = self._ns, difference
-        known, self.refused = self.refused, ()
+        known, self.rejected = self.rejected, ()
         sets = ns.netfilter.sets
         for name in map(set_name, HOST_SETS):
             if hosts and sets.find(name) is not None:
@@ -90,7 +90,7 @@ class Dataplane:
                 for ip, is_there in hosts.items():
                     (sets.add if is_there else sets.delete)(name, format_ip(ip), exist=True)
         old_routes, old_peers = {*before.routes}, {*before.peers}
-        # Somebody else may have removed them.
+        # Another program may have removed them.
         for route in old_routes - {*after.routes}:
             with contextlib.suppress(UsageError):
                 ns.route_del(route)
@@ -106,8 +106,8 @@ class Dataplane:
         for route in after.routes:
             if route not in old_routes:
                 self._add_route(route)
-        is_whole, self.refused = not self.refused, known
-        return is_whole
+        all_applied, self.rejected = not self.rejected, known
+        return all_applied
 
     # -- sets ------------------------------------------------------------------------------------
 
@@ -279,7 +279,7 @@ class Dataplane:
         try:
             call(*args)
         except UsageError as error:
-            self.refused += (f"{what}: {error}",)
+            self.rejected += (f"{what}: {error}",)
 
     def _is_ours(self, route: Route, network: Network) -> bool:
         """Whether felix manages a route; those of devices without an endpoint yet are the CNI's."""

@@ -214,7 +214,7 @@ def filter_table(state: State, sets: RequiredSets) -> TableRules:
                 "FORWARD",
                 (
                     Rule(mark_set(ACCEPT_MARK), ACCEPT, "Policy explicitly accepted packet."),
-                    # Tells mangle POSTROUTING that the packet was forwarded.
+                    # Signals to mangle POSTROUTING that the packet was forwarded.
                     Rule(action=set_mark(ACCEPT_MARK)),
                 ),
             ),

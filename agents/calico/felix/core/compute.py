@@ -34,14 +34,14 @@ class WantedSet(NamedTuple):
 class Desired(NamedTuple):
     """Everything that felix programs into the kernel.
 
-    ``notes`` describe each chain for traces; ``refused`` lists resources that are not enforced.
+    ``notes`` describe each chain for traces; ``rejected`` lists resources that are not enforced.
     """
 
     tables: dict[str, TableRules]
     sets: dict[str, WantedSet]
     network: Network
     notes: dict[str, str]
-    refused: tuple[str, ...] = ()
+    rejected: tuple[str, ...] = ()
 
 
 def compute(state: State) -> Desired:
@@ -54,7 +54,7 @@ def compute(state: State) -> Desired:
         "filter": filter_table(state, wanted),
     }
     return Desired(
-        tables, _sets(state, wanted), network_of(state), chain_notes(state), state.refused
+        tables, _sets(state, wanted), network_of(state), chain_notes(state), state.rejected
     )
 
 

@@ -1,7 +1,7 @@
 """The workloads of other nodes, which matter to felix only as members of IP sets; pure.
 
-One that changes is matched with the selector of each set, however many others there are.  A new
-set looks at all of them, and a profile's new labels at those that have it.
+A changed workload is matched against each set's selector, whatever the number of workloads.  A new
+set scans all workloads; a profile's new labels rescan those with that profile.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class Elsewhere:
         self._count(endpoints, 1)
 
     def select(self, selections: Mapping[str, Selection]) -> None:
-        """Keep these sets and no others; a name always stands for the same selection."""
+        """Keep these sets and no others; a name always denotes the same selection."""
         for name in self._sets.keys() - selections.keys():
             del self._sets[name]
             self.changed.pop(name, None)

@@ -21,7 +21,7 @@ ORCHESTRATOR_LABEL: Final = "projectcalico.org/orchestrator"
 class Settings:
     """The supported fields of FelixConfiguration; an MTU of 0 is derived from the node's NIC."""
 
-    endpoint_to_host: str = "ACCEPT"  # felix's own default is DROP, Calico's manifests say ACCEPT
+    endpoint_to_host: str = "ACCEPT"  # felix's own default is DROP, Calico's manifests set ACCEPT
     insert: bool = True
     ipip_mtu: int = 0
     vxlan_mtu: int = 0
@@ -162,7 +162,7 @@ class Host:
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """Everything one felix knows.  ``refused`` are warnings about what it does not enforce."""
+    """Everything one felix knows.  ``rejected`` are warnings about what it does not enforce."""
 
     node: str
     host: Host = field(default_factory=Host)
@@ -174,7 +174,7 @@ class State:
     nodes: tuple[NodeInfo, ...] = ()
     blocks: tuple[Block, ...] = ()
     network_sets: tuple[NetworkSet, ...] = ()
-    refused: tuple[str, ...] = ()
+    rejected: tuple[str, ...] = ()
 
     def local_endpoints(self) -> list[Endpoint]:
         """This node's endpoints that have a device, sorted by its name."""

@@ -1,6 +1,6 @@
 """Devices, routes, neighbours and sysctls of a node; pure.
 
-IP in IP: felix makes tunl0 and sets its address, BIRD adds the routes.  VXLAN: felix makes
+IP in IP: felix creates tunl0 and sets its address, BIRD adds the routes.  VXLAN: felix creates
 vxlan.calico with its routes, neighbours and forwarding entries.  Source:
 felix/dataplane/linux/{ipip_mgr,vxlan_mgr,endpoint_mgr}.go.
 """

@@ -1,7 +1,7 @@
-"""What has changed of other nodes and of blocks, and what that changes in the kernel; pure.
+"""Tracks changes of other nodes and of blocks, and their effect on the kernel; pure.
 
-A node costs itself and its blocks, and a block itself, however many others there are: both are
-computed from states that have nothing else.
+The cost of a change is independent of cluster size: it is computed from a state that contains only
+the changed node and its blocks, or only the changed block.
 """
 
 from __future__ import annotations

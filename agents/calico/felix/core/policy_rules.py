@@ -114,16 +114,16 @@ def _is_number(port: str) -> bool:
 def split_ports(ports: Sequence[str]) -> list[str]:
     """Split ports into as few lists for multiport as its limit allows."""
     groups: list[list[str]] = []
-    room = 0
+    slots = 0
     for port in ports:
         low, colon, high = port.partition(":")
         text = low if not colon or low == high else port
         size = 2 if ":" in text else 1
-        if size > room:
+        if size > slots:
             groups.append([])
-            room = MAX_MULTIPORT
+            slots = MAX_MULTIPORT
         groups[-1].append(text)
-        room -= size
+        slots -= size
     return [",".join(group) for group in groups]
 
 

@@ -69,17 +69,17 @@ class _Configuration(NamedTuple):
 
 
 class _Parsed(NamedTuple):
-    """One parsed item; ``refused`` are warnings about what is not enforced."""
+    """One parsed item; ``rejected`` are warnings about what is not enforced."""
 
     record: Any
-    refused: tuple[str, ...]
+    rejected: tuple[str, ...]
 
 
 _NOTHING: Final = _Parsed(None, ())
 
 
 def read_state(items: Mapping[str, KVPair], node: str, host: Host | None = None) -> State:
-    """Parse everything under PREFIXES and BLOCKS; invalid items are named in ``refused``."""
+    """Parse everything under PREFIXES and BLOCKS; invalid items are named in ``rejected``."""
     reader = StateReader(node)
     reader.note(items, items)
     return reader.read(items, host)
@@ -116,7 +116,7 @@ class StateReader:
 
     def note(self, items: Mapping[str, KVPair], changed: Iterable[str]) -> bool:
         """Parse the keys that changed; True if a record, other than a block, is different now."""
-        news = False
+        has_changes = False
         for key in changed:
             if key.startswith(BLOCKS):
                 continue
@@ -126,13 +126,13 @@ class StateReader:
                 parsed = self._hand_over(self._elsewhere, key, known, parsed)
             if parsed == known:
                 continue
-            news = not self._is_for_others(known, parsed) or news
+            has_changes = not self._is_for_others(known, parsed) or has_changes
             if parsed == _NOTHING:
                 del self._parsed[key]
             else:
                 self._sorted = self._sorted and key in self._parsed
                 self._parsed[key] = parsed
-        return news
+        return has_changes
 
     def _is_for_others(self, old: _Parsed, new: _Parsed) -> bool:
         """Hand over the change of another node; False if there is more to it, or it is none."""
@@ -140,7 +140,7 @@ class StateReader:
         if self._others is None or type(node) is not NodeInfo or node.name == self._node:
             return False
         self._others.put_node(node.name, new.record)
-        return old.refused == new.refused
+        return old.rejected == new.rejected
 
     def _hand_over(self, elsewhere: Elsewhere, key: str, old: _Parsed, new: _Parsed) -> _Parsed:
         """Returns what is left for the State."""
@@ -150,24 +150,24 @@ class StateReader:
             elsewhere.label(old.record.name, {})
         is_far = type(new.record) is Endpoint and new.record.node != self._node
         elsewhere.put(key, new.record if is_far else None)
-        return _Parsed(None, new.refused) if is_far else new
+        return _Parsed(None, new.rejected) if is_far else new
 
     def note_blocks(self, items: Mapping[str, KVPair], changed: Iterable[str]) -> bool:
         """The same for blocks; most of their changes are addresses of their own node."""
-        news = False
+        has_changes = False
         for key in changed:
             _, known = self._blocks.pop(key, (0, _NOTHING))
             if (kvp := items.get(key)) is not None:
                 self._blocks[key] = (kvp.revision, _parse(key, kvp))
             _, parsed = self._blocks.get(key, (0, _NOTHING))
-            if self._others is None or known.refused != parsed.refused:
-                news = news or known != parsed
+            if self._others is None or known.rejected != parsed.rejected:
+                has_changes = has_changes or known != parsed
             if self._others is not None and known != parsed:
                 self._others.put_block(key, parsed.record)
-        return news
+        return has_changes
 
     def read(self, items: Mapping[str, KVPair], host: Host | None = None) -> State:
-        """The current State; items that do not parse are named in ``refused``.
+        """The current State; items that do not parse are named in ``rejected``.
 
         ``items`` are needed for the blocks, which are parsed only if VXLAN is in use.
         """
@@ -197,7 +197,7 @@ class StateReader:
             of(NodeInfo),
             (),
             of(NetworkSet),
-            tuple(text for each in self._parsed.values() for text in each.refused),
+            tuple(text for each in self._parsed.values() for text in each.rejected),
         )
         return self._with_blocks(state, items) if state.vxlan_enabled else state
 
@@ -214,7 +214,7 @@ class StateReader:
         return replace(
             state,
             blocks=tuple(each.record for _, each in blocks.values() if each.record is not None),
-            refused=(*state.refused, *(t for _, each in blocks.values() for t in each.refused)),
+            rejected=(*state.rejected, *(t for _, each in blocks.values() for t in each.rejected)),
         )
 
     def _inherit(
@@ -247,7 +247,7 @@ def _parse(key: str, kvp: KVPair) -> _Parsed:
     """Parse one item; errors become warnings."""
     if not isinstance(kvp.value, dict):
         return _NOTHING
-    refused: list[str] = []
+    rejected: list[str] = []
     record: Any = None
     try:
         if key.startswith(BLOCKS):
@@ -257,10 +257,10 @@ def _parse(key: str, kvp: KVPair) -> _Parsed:
                 raise UsageError("its contents describe a different resource")
             value = checked(kvp.value)
             record = _resource(identity.kind, value)
-            refused += unenforced(value)
+            rejected += unenforced(value)
     except (UsageError, KeyError, TypeError, ValueError, AttributeError) as error:
-        refused.append(f"cannot parse {key}: {error}")
-    return _Parsed(record, tuple(refused))
+        rejected.append(f"cannot parse {key}: {error}")
+    return _Parsed(record, tuple(rejected))
 
 
 def _resource(kind: str, value: Resource) -> Any:

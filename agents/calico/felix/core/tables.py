@@ -1,4 +1,4 @@
-"""Update iptables' tables to felix's desired rules, without changing rules of others.
+"""Update iptables' tables to felix's desired rules, without changing other programs' rules.
 
 felix's rules are recognized by the hash in their comment, and only hashes are compared.  Chains
 that differ are rewritten, felix's rules in built-in chains are moved back to their place, and
@@ -79,7 +79,7 @@ def _hook_lines(table: Table, builtin: str, wanted: TableRules, *, insert: bool)
     return lines + [f"-A {builtin} {line}" for line in last_lines]
 
 
-def whole_text(wanted: dict[str, TableRules]) -> str:
+def full_text(wanted: dict[str, TableRules]) -> str:
     """All rules, a line each as for iptables-restore."""
     lines = []
     for rules in wanted.values():

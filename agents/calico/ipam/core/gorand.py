@@ -26,7 +26,7 @@ _WARM_UP: Final = 20
 _SLOT: Final = 144
 
 
-# Draws of 64 bits one block's choice may take: the first, and more where a value is refused.
+# Draws of 64 bits one block's choice may take: the first, and more where a value is rejected.
 _USUAL_DRAWS: Final = 8
 
 
@@ -128,7 +128,7 @@ def _coefficients() -> tuple[int, ...]:
 
 
 def _squared(polynomial: list[int]) -> list[int]:
-    """One multiplication of integers does it: each coefficient in a slot of its own."""
+    """One multiplication of integers does it: each coefficient in a separate slot."""
     width = _SLOT // 8
     packed = int.from_bytes(b"".join(c.to_bytes(width, "little") for c in polynomial), "little")
     square = (packed * packed).to_bytes(width * 2 * len(polynomial), "little")

@@ -159,10 +159,10 @@ def find_unclaimed(
         if kvp is None:
             return Unclaimed(cidr)
         block = AllocationBlock.from_value(kvp.value)
-        has_room = block.free_count(reserved) > 0
-        if block.affinity == affinity_name(host) and has_room:
+        has_free = block.free_count(reserved) > 0
+        if block.affinity == affinity_name(host) and has_free:
             return Unclaimed(cidr)
-        if block.is_empty() and has_room and block.affinity:
+        if block.is_empty() and has_free and block.affinity:
             empty.append(block)
     return Unclaimed(None, tuple(empty))
 
@@ -183,7 +183,7 @@ def find_to_borrow(
 
 @dataclass(slots=True)
 class Assignments:
-    """The assigned addresses; if ``ips`` are fewer than ``requested``, ``messages`` say why."""
+    """Assigned addresses; if ``ips`` are fewer than ``requested``, ``messages`` explain."""
 
     requested: int
     version: int = 4

@@ -24,7 +24,7 @@ class Changes:
 
     def __init__(self) -> None:
         # True if more than those may differ.
-        self.needs_whole = True
+        self.needs_full_sync = True
         self._due: dict[Owner, None] = {}
         self._owners: dict[str, Owner] = {}
         self._keys: dict[Owner, dict[str, None]] = {}
@@ -37,7 +37,7 @@ class Changes:
         """Keys of the datastore were written or deleted."""
         for key in keys:
             if not key.startswith((_ENDPOINTS, _NODES)):
-                self.needs_whole = True
+                self.needs_full_sync = True
                 continue
             if (former := self._owners.pop(key, None)) is not None:
                 del self._keys[former][key]
@@ -56,7 +56,7 @@ class Changes:
 
 
 def _owner_of(kvp: KVPair) -> Owner | None:
-    """None for a value that is no such resource: anybody may write to etcd."""
+    """None for a value that is no such resource: any client may write to etcd."""
     try:
         if kvp.key.startswith(_NODES):
             return "", kubernetes_node(kvp.value)

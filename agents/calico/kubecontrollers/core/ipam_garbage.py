@@ -1,10 +1,10 @@
 """Finds leaked addresses and unused blocks (pure).
 
-An address is a candidate when its pod is gone.  It is released after the grace period, or at once
-if its node is gone, too; all addresses of a handle are released together.  An empty block is
-released after the grace period unless it is its node's last.  Tunnel addresses are released with
-their node. Source: projectcalico/calico kube-controllers/pkg/controllers/node/ipam.go,
-design/ipam/ipam-gc.md.
+An address is a candidate when its pod is gone.  It is released after the grace period, or
+immediately if its node is gone, too; all addresses of a handle are released together.  An empty
+block is released after the grace period unless it is its node's last.  Tunnel addresses are
+released with their node. Source: projectcalico/calico
+kube-controllers/pkg/controllers/node/ipam.go, design/ipam/ipam-gc.md.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class IpamGarbage:
         # When a block was first seen empty, at which sequence number.
         self._empty: dict[Prefix, tuple[float, int]] = {}
 
-    def look(
+    def scan(
         self,
         blocks: Iterable[AllocationBlock],
         pods: Mapping[PodKey, PodFacts],

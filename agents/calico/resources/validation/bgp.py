@@ -176,11 +176,11 @@ def _check_filter_rule(rule: dict[str, Any], version: int, fields: Fields) -> No
 
 
 def _check_operation(operation: dict[str, Any], fields: Fields) -> None:
-    said = [name for name in _OPERATIONS if operation.get(name) is not None]
-    if len(said) != 1:
+    given = [name for name in _OPERATIONS if operation.get(name) is not None]
+    if len(given) != 1:
         fields.bad("Operations[]", "exactly one operation must be set", operation)
         return
-    (name,) = said
+    (name,) = given
     field, value = f"Operations[].{name[0].upper()}{name[1:]}", operation[name]
     if not isinstance(value, dict):
         fields.bad(field, "must be an object", value)
