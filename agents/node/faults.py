@@ -46,7 +46,7 @@ class NodeFaults:
         joins_zone = config.joins_later and bool(config.topology.links)
         self._report = Report(config.name, machine=config.machine.to_json() if joins_zone else None)
         self._joined: dict[str, dict[str, Any]] = {}
-        self._properties = config.topology.link_properties()
+        self._topology = config.topology
         self._announcing: asyncio.Task[None] | None = None
 
     def load(self) -> None:
@@ -115,8 +115,8 @@ class NodeFaults:
             self._joined, topology = joined, self._config.topology
             added = {name: Machine.from_json(value) for name, value in joined.items()}
             everyone = tuple({**topology.by_name, **added}.values())
-            self._properties = dataclasses.replace(topology, machines=everyone).link_properties()
-        self._links.apply(machine_links(state.faults), self._properties)
+            self._topology = dataclasses.replace(topology, machines=everyone)
+        self._links.apply(machine_links(state.faults), self._topology)
         self.programs.apply(state.faults)
         faults, applied = pod_links(state.faults), kernel.pod_impairments
         if faults != (() if applied is None else applied.faults):

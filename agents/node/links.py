@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.faults import Impairment, LinkFault
     from podwire.emulator.net.stack.devices.underlay import Underlay
+    from podwire.emulator.net.topology import Topology
 
 
 class Links:
@@ -35,12 +36,12 @@ class Links:
         self._env = env
         self._eth0 = eth0
         self._gateway = gateway
-        self._machines = {relay.ip: relay.name for relay in config.relays}
-        machines = (*config.nodes, *config.machines)
-        self._machines |= {node.ip_number: node.name for node in machines}
+        # The gateway stands for everything outside the cluster.
+        owners = config.topology.by_address.items()
+        self._machines = {ip: each.name for ip, each in owners if each.kind != "gateway"}
         self._faults: tuple[LinkFault, ...] = ()
-        # Configured in the topology; they add to the faults.
-        self._properties: tuple[LinkFault, ...] = ()
+        # None unless the topology has links, whose properties add to the faults.
+        self._topology: Topology | None = None
         # By the names of source and destination; "" is everything outside the cluster.
         self._impairments: dict[tuple[str, str], tuple[Impairment, ...]] = {}
         # Called when the impairments have changed.
@@ -49,8 +50,9 @@ class Links:
     def _between(self, source: str, destination: str) -> tuple[Impairment, ...]:
         found = self._impairments.get((source, destination))
         if found is None:
-            links = () if source == destination else (*self._faults, *self._properties)
-            found = impairments(links, machine(source), machine(destination))
+            faults = () if source == destination else self._faults
+            found = impairments(faults, machine(source), machine(destination))
+            found += self._topology.latency(source, destination) if self._topology else ()
             self._impairments[source, destination] = found
         return found
 
@@ -64,7 +66,7 @@ class Links:
 
     def are_impaired(self, ip: int) -> bool:
         """Return whether packets to or from a machine suffer anything."""
-        return bool((self._faults or self._properties) and (self.incoming(ip) or self.outgoing(ip)))
+        return bool((self._faults or self._topology) and (self.incoming(ip) or self.outgoing(ip)))
 
     def is_deaf_to(self, ip: int) -> bool:
         """Return whether all packets from a machine are lost."""
@@ -113,9 +115,10 @@ class Links:
         found = self.outgoing(ip) if self._faults else ()
         return any(self._env.rng.random() * 100 < each.loss for each in found)
 
-    def apply(self, faults: tuple[LinkFault, ...], properties: tuple[LinkFault, ...]) -> None:
-        """Replace the faults between machines, and the configured properties of links."""
-        if (faults, properties) == (self._faults, self._properties):
+    def apply(self, faults: tuple[LinkFault, ...], topology: Topology) -> None:
+        """Replace the faults between machines, and the topology that has the links' properties."""
+        linked = topology if topology.links else None
+        if (faults, linked) == (self._faults, self._topology):
             return
         own = machine(self._own)
         peers = [machine(name) for name in (*self._machines.values(), "") if name != self._own]
@@ -125,10 +128,10 @@ class Links:
             ):
                 event = "link cut" if fault.impairment.loss == 100 else "link impaired"
                 self._env.log_event(event if fault in faults else "link healed", fault.link)
-        self._faults, self._properties = faults, properties
+        self._faults, self._topology = faults, linked
         self._impairments.clear()
         sent = received = None
-        if faults or properties:
+        if faults or linked:
             rng, gateway = self._env.rng, self._gateway.own_addresses
             sent = LinkImpairments(self.outgoing, rng, gateway=gateway, answers=self.incoming)
             # Other nodes impair what they send; machines without a kernel cannot.
@@ -141,7 +144,7 @@ class Links:
         new: dict[int, str] = {parse_ip(entry.ip): entry.name for entry in entries}
         if not new.items() <= self._machines.items():
             self._machines |= new
-            if self._faults or self._properties:
+            if self._faults or self._topology:
                 self._changed()
 
     def _changed(self) -> None:

@@ -53,7 +53,7 @@ ALIASES: Final = {
 }
 # Methods that only Podwire itself calls, although their names have no underscore.
 INTERNAL: Final = frozenset(
-    ("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of")
+    ("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of", "Topology.latency")
 ) | {
     f"{cls}.{name}"
     for cls in ("Machine", "Interface", "ActiveFault")

@@ -9,12 +9,11 @@ real sockets behind them belong to the transport.
 from __future__ import annotations
 
 import functools
-import itertools
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
-from podwire.emulator.net.faults import Fault, Impairment, LinkFault, from_json, machines, to_json
+from podwire.emulator.net.faults import Fault, Impairment, from_json, to_json
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -234,20 +233,11 @@ class Topology:
         crossed = (link for link in self.links if one in link.ends and other in link.ends)
         return sum(link.delay_s for link in crossed) if one != other else 0.0
 
-    def link_properties(self) -> tuple[LinkFault, ...]:
-        """Return ``links`` in the form in which nodes apply impairments."""
-        found = []
-        for link in self.links:
-            reason = f"the latency between zones is {link.delay_s * 1000:g} ms (zones.delay)"
-            impairment = Impairment(delay_s=link.delay_s, reason=reason)
-            members: dict[str, list[str]] = {zone: [] for zone in link.ends}
-            for machine in self.machines:
-                if machine.zone in members:
-                    members[machine.zone].append(machine.name)
-            groups = [machines(*names) for names in members.values() if names]
-            for at, group in enumerate(groups[:-1], 1):
-                found.append(LinkFault(group, tuple(itertools.chain(*groups[at:])), impairment))
-        return tuple(found)
+    def latency(self, source: str, target: str) -> tuple[Impairment, ...]:
+        """Return ``delay_s`` in the form in which nodes add it to the impairments of faults."""
+        delay_s = self.delay_s(source, target)
+        reason = f"the latency between zones is {delay_s * 1000:g} ms (zones.delay)"
+        return (Impairment(delay_s=delay_s, reason=reason),) if delay_s else ()
 
     def to_json(self) -> dict[str, Any]:
         """Return the form that ``podwire status -o json`` prints, with addresses as text."""

@@ -12,7 +12,6 @@ from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.cluster.spec.node_fields import node_entry
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import impairments, machines
 from podwire.emulator.net.topology import Topology
 
 
@@ -65,9 +64,7 @@ def test_the_delay_applies_only_between_different_zones() -> None:
     for one in topology.machines:
         for other in topology.machines:
             expected = [0.01] if one.zone and other.zone and one.zone != other.zone else []
-            ends = {*machines(one.name)}, {*machines(other.name)}
-            found = impairments(topology.link_properties(), *ends)
-            assert [each.delay_s for each in found] == expected
+            assert [each.delay_s for each in topology.latency(one.name, other.name)] == expected
             assert topology.delay_s(one.name, other.name) == sum(expected)
 
 
