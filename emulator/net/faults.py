@@ -109,7 +109,7 @@ class LinkFault:
     """An impairment of the packets between ``near`` and ``far``, or only from ``near`` to ``far``.
 
     Without ``far``, machines are separated as a group from everything else, and pods each on its
-    own.  A link property of the topology has the same form, with a ``reason`` in its impairment.
+    own.
     """
 
     near: tuple[Target, ...]

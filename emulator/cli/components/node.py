@@ -141,12 +141,14 @@ def _spec(plan: ClusterPlan, like: NodeSpec, name: str, ip: int) -> NodeSpec:
     if ip not in spec.node_network:
         raise UsageError(f"--ip: {shown} is not in nodeNetwork {spec.node_network}")
     taken = {spec.gateway: "the gateway's", spec.control_plane_ip: "the control plane's"}
-    taken |= {other.ip: f"node {other.name}'s" for other in spec.nodes if other.name != name}
+    taken |= {other.ip: f"node {other.name}'s" for other in spec.machines if other.name != name}
     if ip in taken:
         raise UsageError(f"--ip: {shown} is {taken[ip]} address")
+    # A node of the cluster file keeps its zone, labels and other settings.
+    node = like if like.name == name else NodeSpec(name, ip, like.network, like.gateway)
     if ip in like.network:
-        return NodeSpec(name, ip, like.network, like.gateway)
-    return NodeSpec(name, ip, spec.node_network, spec.gateway)
+        return replace(node, ip=ip)
+    return replace(node, ip=ip, network=spec.node_network, gateway=spec.gateway)
 
 
 async def _join(plan: ClusterPlan, node: NodePlan, wait_s: float, env: RoleEnv) -> None:

@@ -211,3 +211,16 @@ def test_a_role_that_gets_no_addresses_leaves_no_socket_folder(
         said = complaint(capsys, ["node", "--name", "node-0", "--cluster", name])
     assert "choose another name with --cluster" in said
     assert list(short_home.iterdir()) == []
+
+
+def test_a_node_of_the_file_keeps_its_zone_at_another_address() -> None:
+    plan = make_plan(load_spec("zones: 2"), Path("/nonexistent"), 77)
+    parser = argparse.ArgumentParser()
+    node.add_arguments(parser)
+    arguments = ["--name", "node-1", "--ip", "172.17.4.9", "--underlay", "127.77.1.9"]
+    own = node.place(plan, parser.parse_args(arguments)).spec
+    assert (format_ip(own.ip), own.zone, own.labels) == (
+        "172.17.4.9",
+        "zone-1",
+        plan.nodes[1].spec.labels,
+    )
