@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.bird.core.events import Event
-    from podwire.emulator.host.sockets.guard import Guard, Senders
+    from podwire.emulator.host.sockets.guard import PeerUidCheck, Senders
 
 # RFC 5881 §5: the TTL packets are sent with; over one hop others are not accepted.
 TTL: Final = 255
@@ -62,7 +62,7 @@ class BfdDaemon:
         on_down: Callable[[int], None],
         ports: tuple[int, int] = (SINGLE_HOP_PORT, MULTIHOP_PORT),
         nic: str = "eth0",
-        guard: Guard = FOR_ALL,
+        guard: PeerUidCheck = FOR_ALL,
         is_node: Callable[[str], bool] = lambda host: False,
     ) -> None:
         """``host`` is our sockets' address; ``on_down`` is called with a neighbour that failed.

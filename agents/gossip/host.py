@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.host.sockets.guard import FOR_ALL, Guard
+from podwire.emulator.host.sockets.guard import FOR_ALL, PeerUidCheck
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.udp.held_ports import HeldPorts
 
@@ -22,7 +22,7 @@ LOOPBACK: Final = Prefix.parse("127.0.0.0/8")
 class HostSockets:
     """Real sockets that send from the node's real address ``host``."""
 
-    def __init__(self, host: str, guard: Guard = FOR_ALL) -> None:
+    def __init__(self, host: str, guard: PeerUidCheck = FOR_ALL) -> None:
         self._guard = guard
         self._host = host
         self._is_on_loopback = parse_ip(host) in LOOPBACK

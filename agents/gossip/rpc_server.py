@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.serf.log import log_line
-from podwire.emulator.base.notes import Notes
+from podwire.emulator.base.notes import RateLimitedWarnings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
@@ -63,7 +63,7 @@ class RpcServer:
         self._sessions: dict[RpcSession, asyncio.StreamWriter] = {}
         self._has_clients = asyncio.Event()
         self._flushing: asyncio.Handle | None = None
-        self._notes = Notes()
+        self._notes = RateLimitedWarnings()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one client until it closes."""

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.base.eras import KubeletBehavior, Tools
-    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
 
 KUBELET_PORT: Final = 10250
@@ -76,7 +76,7 @@ class KubeletConfig:
     has_rbac: bool = False
     # The store of real images, None if pods may not run them, and the node's real networks.
     image_store: Path | None = None
-    twins: Callable[[], Twins] | None = None
+    host_namespaces: Callable[[], HostNamespaces] | None = None
     # Images that are not there are pulled from registries.
     pulls_images: bool = False
     # The records of the images that were loaded into a kind node; None for other nodes.

@@ -34,7 +34,7 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.image_roots import Bind
 from podwire.emulator.host.linux.leftovers import kill_all_in
-from podwire.emulator.host.linux.processor_groups import ProcessorGroups, delegated_group
+from podwire.emulator.host.linux.processor_groups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
 from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.host.linux.usage import need_more_than, used_by
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
-    from podwire.emulator.host.linux.twins import Started, Twins
+    from podwire.emulator.host.linux.twins import HostNamespaces, Started
     from podwire.emulator.userland.workloads.context import ByteSink
     from podwire.emulator.userland.workloads.image import Image
     from podwire.emulator.userland.workloads.registry import ImageRegistry
@@ -96,10 +96,10 @@ ROOT_REFUSED: Final = (
 def real_containers(config: KubeletConfig, log: logging.Logger) -> tuple[ImageRegistry, Containers]:
     """What a kubelet needs to run real images: where it finds them, and how it makes containers."""
     assert config.image_store is not None
-    assert config.twins is not None
+    assert config.host_namespaces is not None
     store = ImageStore(config.image_store, names=config.image_names)
     folder = config.state_dir / FOLDER
-    made = RealContainers(store, config.twins, folder, config.host_paths, log)
+    made = RealContainers(store, config.host_namespaces, folder, config.host_paths, log)
     if config.image_names is not None:
         return KindRegistry(image_modules(), store), made
     return RegistryWithStore(image_modules(), store, uses_registries=config.pulls_images), made
@@ -111,7 +111,7 @@ class RealContainers(Containers):
     def __init__(
         self,
         store: ImageStore,
-        twins: Callable[[], Twins],
+        host_namespaces: Callable[[], HostNamespaces],
         folder: Path,
         host_paths: tuple[str, ...],
         log: logging.Logger,
@@ -119,7 +119,7 @@ class RealContainers(Containers):
         """``folder`` gets the containers' own files; for ``host_paths`` see ``KubeletConfig``."""
         self.host_paths = host_paths
         self.store = store
-        self.twins = twins
+        self.host_namespaces = host_namespaces
         self.folder = folder
         self._log = log
         remove_all(os.fspath(folder))  # of a node that was killed
@@ -134,7 +134,7 @@ class RealContainers(Containers):
             self._log.warning("%s remains on disk until the node restarts: %s", path, error)
 
     @functools.cached_property
-    def groups(self) -> ProcessorGroups | None:
+    def groups(self) -> CpuCgroups | None:
         """Where containers with a limit of processor time are; None where there are no groups."""
         delegated = delegated_group()
         if delegated is None:
@@ -143,7 +143,7 @@ class RealContainers(Containers):
                 "to enable them"
             )
             return None
-        return ProcessorGroups(delegated, os.fspath(self.folder))
+        return CpuCgroups(delegated, os.fspath(self.folder))
 
     def check(self, pod: PodSpec, spec: ContainerSpec, image: Image) -> None:
         if isinstance(image, RealImage):
@@ -228,16 +228,18 @@ class RealContainer(Container):
             "read_only": self.spec.read_only_root,
         }
         sandbox = self.sandbox
-        twins = self._node.twins()
-        await twins.get(sandbox.ns, sandbox.hostname)
-        if image.first_user not in (0, twins.first_user):
+        host_namespaces = self._node.host_namespaces()
+        await host_namespaces.get(sandbox.ns, sandbox.hostname)
+        if image.first_user not in (0, host_namespaces.first_user):
             raise PodwireError(USERS_GONE)
         if (cpus := cpu_limit(self.spec)) and self._node.groups is not None:
             self._group = self._node.groups.make(self.container_id[:24], cpus)
         self._streams = Streams(with_input=self.stdin is not None, tty=self.spec.tty)
         where = {"sandbox": sandbox.ns.name, "processes": self._pid_namespace, "image": root}
         with self._streams.given() as given:
-            self._program = await twins.start("run", given, **where, **self._words(self.argv))
+            self._program = await host_namespaces.start(
+                "run", given, **where, **self._words(self.argv)
+            )
         self._streams.started(self._program.terminal)
         self._processes[self._program.process] = None
         with contextlib.suppress(OSError):  # it has ended
@@ -351,7 +353,7 @@ class RealContainer(Container):
         if self._streams is not None:
             self._streams.close()
         if self._group is not None:
-            ProcessorGroups.remove(self._group)
+            CpuCgroups.remove(self._group)
         self._node.remove(self._folder)
 
     def used(self, share: int) -> tuple[float, int]:
@@ -387,7 +389,7 @@ class RealContainer(Container):
 
     def _kill(self, pid: int, number: int) -> None:
         with contextlib.suppress(RunnerError):  # it has ended, and all with it
-            self._node.twins().kill(pid, number)
+            self._node.host_namespaces().kill(pid, number)
 
     def can_execute(self, word: str) -> bool:
         """Whether a command is there turns out when it is started."""
@@ -407,12 +409,12 @@ class RealContainer(Container):
     ) -> int:
         """Run a command in the container, as exec does; returns its exit code."""
         assert self._program is not None
-        twins = self._node.twins()
+        host_namespaces = self._node.host_namespaces()
         streams = Streams(with_input=stdin is not None, tty=tty)
         try:
             with streams.given() as given:
                 words = self._words(argv, tty=tty)
-                program = await twins.start("exec", given, pid=self._program.pid, **words)
+                program = await host_namespaces.start("exec", given, pid=self._program.pid, **words)
         except RunnerError as error:
             streams.close()
             text = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.notes import Notes
+from podwire.emulator.base.notes import RateLimitedWarnings
 
 if TYPE_CHECKING:
     import logging
@@ -18,7 +18,7 @@ class FullTables:
     def __init__(self, kernel: Kernel, log: logging.Logger) -> None:
         self._clock = kernel.clock
         self._log = log
-        self._notes = Notes()
+        self._notes = RateLimitedWarnings()
         kernel.on_table_full = self._report
 
     def current(self) -> list[str]:

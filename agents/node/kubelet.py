@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.route_notices import RouteNotices
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import HostNamespaces
 
 
 def node_annotations(pods: NodeNetwork, links: Links, routes: RouteNotices) -> dict[str, str]:
@@ -35,7 +35,7 @@ def kubelet_config(
     until_reachable: Callable[[], Awaitable[None]],
     annotations: Callable[[], Mapping[str, str]],
     on_host_ports: Callable[[Iterable[tuple[str, int]]], None],
-    twins: Callable[[], Twins],
+    host_namespaces: Callable[[], HostNamespaces],
     faults: NodeFaults,
 ) -> KubeletConfig:
     """Derive the kubelet's settings from the node's; ``KubeletConfig`` describes the functions."""
@@ -67,7 +67,7 @@ def kubelet_config(
         before_containers=faults.until_announced,
         has_rbac=config.has_rbac,
         image_store=config.image_store,
-        twins=twins,
+        host_namespaces=host_namespaces,
         host_paths=config.host_paths,
         image_names=config.image_names,
         pulls_images=config.pulls_images,

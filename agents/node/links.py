@@ -133,7 +133,7 @@ class Links:
         sent = received = None
         if faults or linked:
             rng, gateway = self._env.rng, self._gateway.own_addresses
-            sent = LinkImpairments(self.outgoing, rng, gateway=gateway, answers=self.incoming)
+            sent = LinkImpairments(self.outgoing, rng, gateway=gateway, return_links=self.incoming)
             # Other nodes impair what they send; machines without a kernel cannot.
             received = LinkImpairments(self.incoming, rng, incoming=True)
         self._eth0.impairments, self._gateway.device.impairments = sent, received

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -64,7 +64,7 @@ class Services:
         self.renew_pods: Callable[[Iterable[str]], None] = self._renew_pods
         # Set when kube-proxy has programmed the existing Services.
         self._has_rules = asyncio.Event()
-        self._twins: Twins | None = None
+        self._host_namespaces: HostNamespaces | None = None
         self.faults = NodeFaults(config, env, kernel, uplink.links)
         uplink.links.on_change.append(self._report_faults)
 
@@ -219,16 +219,16 @@ class Services:
             if relay.name == "controlplane":
                 await self._uplink.links.until_up(relay.ip)
 
-    def host_namespaces(self) -> Twins:
+    def host_namespaces(self) -> HostNamespaces:
         """Return the host network namespaces of real programs, which few nodes have."""
-        if self._twins is None:
-            from podwire.emulator.host.linux.twins import Twins
+        if self._host_namespaces is None:
+            from podwire.emulator.host.linux.twins import HostNamespaces
 
-            self._twins = Twins(self._kernel, self._env.child("programs").log)
-        return self._twins
+            self._host_namespaces = HostNamespaces(self._kernel, self._env.child("programs").log)
+        return self._host_namespaces
 
     def close(self) -> None:
         """Release the host network namespaces."""
         self.faults.close()
-        if self._twins is not None:
-            self._twins.close()
+        if self._host_namespaces is not None:
+            self._host_namespaces.close()

@@ -197,13 +197,15 @@ class Scheduler:
             decision = schedule(pod, self._cluster, self._env.rng, claims, self._budgets)
             if not decision.node:
                 self._queue.failed(pod.uid, clock.monotonic())
-                way = decision.preemption
-                if way is not None:
-                    victims = [victim.uid for victim in way.victims]
-                    self._cluster.nominate(pod, way.node, victims)
-                    group.create_task(self._make_room(pod, way), name=f"preempt.{pod.key}")
+                candidate = decision.preemption
+                if candidate is not None:
+                    victims = [victim.uid for victim in candidate.victims]
+                    self._cluster.nominate(pod, candidate.node, victims)
+                    group.create_task(self._preempt(pod, candidate), name=f"preempt.{pod.key}")
                 group.create_task(
-                    self._report_unschedulable(pod, decision.message, way.node if way else ""),
+                    self._report_unschedulable(
+                        pod, decision.message, candidate.node if candidate else ""
+                    ),
                     name=f"unfit.{pod.key}",
                 )
                 # Let other tasks run, also while many pods in a row fit nowhere.
@@ -229,9 +231,9 @@ class Scheduler:
     def _budgets(self) -> tuple[Budget, ...]:
         return read_budgets(self._budget_lister.list())
 
-    async def _make_room(self, pod: PodInfo, way: Preemption) -> None:
+    async def _preempt(self, pod: PodInfo, candidate: Preemption) -> None:
         name = self._config.scheduler_name
-        if not await end_victims(pod, way, self._client, self._recorder, self._env, name):
+        if not await end_victims(pod, candidate, self._client, self._recorder, self._env, name):
             # Another try may find others.
             self._cluster.withdraw(pod.uid)
             self._move_all()

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 async def end_victims(
     pod: PodInfo,
-    way: Preemption,
+    candidate: Preemption,
     client: RestClient,
     recorder: EventRecorder,
     env: RoleEnv,
@@ -37,7 +37,7 @@ async def end_victims(
         "lastTransitionTime": env.clock.rfc3339(),
     }
     status = {"status": {"conditions": [condition]}}
-    for victim in way.victims:
+    for victim in candidate.victims:
         where = (victim.namespace, victim.name)
         body = {"metadata": {"uid": victim.uid}, **status}
         try:
@@ -49,12 +49,12 @@ async def end_victims(
                 continue
             env.log.log(level_of(error), "cannot preempt pod %s: %s", victim.key, error)
             return False
-        env.log_event("pod preempted", f"{victim.key} on {way.node}, for {pod.key}")
+        env.log_event("pod preempted", f"{victim.key} on {candidate.node}, for {pod.key}")
         recorder.event_about(
             pod_reference(victim),
             "Normal",
             "Preempted",
-            f"Preempted by pod {pod.uid} on node {way.node}",
+            f"Preempted by pod {pod.uid} on node {candidate.node}",
         )
     return True
 

@@ -10,11 +10,11 @@ SHOW_S: Final = 60.0
 # The same problem is logged again after this time, if it is still there.
 REPEAT_S: Final = 60.0
 # Different problems at a time: more than a node has neighbours who could cause one each.
-MAX_NOTES: Final = 64
+MAX_WARNINGS: Final = 64
 
 
 @dataclass(slots=True)
-class _Note:
+class _Warning:
     text: str
     last: float
     logged_at: float
@@ -22,45 +22,45 @@ class _Note:
     unlogged: int = 0
 
 
-class Notes:
+class RateLimitedWarnings:
     """Problems by what they are about; a new text about the same thing replaces the old one.
 
-    While there are MAX_NOTES of them, others are only counted.
+    While there are MAX_WARNINGS of them, others are only counted.
     """
 
     def __init__(self) -> None:
-        self._notes: dict[str, _Note] = {}
+        self._warnings: dict[str, _Warning] = {}
         self.others = 0
 
     def add(self, about: str, text: str, now: float) -> str | None:
         """Note a problem; returns a line for the log, or None if it was logged not long ago."""
-        note = self._notes.get(about)
-        if note is not None and note.text == text:
-            note.last = now
-            if now - note.logged_at < REPEAT_S:
-                note.unlogged += 1
+        warning = self._warnings.get(about)
+        if warning is not None and warning.text == text:
+            warning.last = now
+            if now - warning.logged_at < REPEAT_S:
+                warning.unlogged += 1
                 return None
-            line = f"{text} ({note.unlogged + 1} times more)"
-            note.logged_at, note.unlogged = now, 0
+            line = f"{text} ({warning.unlogged + 1} times more)"
+            warning.logged_at, warning.unlogged = now, 0
             return line
-        if note is None:
+        if warning is None:
             self._drop_old(now)
-            if len(self._notes) >= MAX_NOTES:
+            if len(self._warnings) >= MAX_WARNINGS:
                 self.others += 1
                 return None
-        self._notes[about] = _Note(text, now, now)
+        self._warnings[about] = _Warning(text, now, now)
         return text
 
     def remove(self, about: str) -> None:
         """A problem is over."""
-        self._notes.pop(about, None)
+        self._warnings.pop(about, None)
 
     def current(self, now: float) -> list[str]:
         """The texts to show."""
         self._drop_old(now)
-        return [note.text for note in self._notes.values()]
+        return [warning.text for warning in self._warnings.values()]
 
     def _drop_old(self, now: float) -> None:
-        for about, note in list(self._notes.items()):
-            if now - note.last > SHOW_S:
-                del self._notes[about]
+        for about, warning in list(self._warnings.items()):
+            if now - warning.last > SHOW_S:
+                del self._warnings[about]

@@ -34,11 +34,11 @@ class _Burst:
 class Notices:
     """Limits and logs events; needs a running event loop."""
 
-    __slots__ = ("_bursts", "_unreachable_since", "tells_routine")
+    __slots__ = ("_bursts", "_unreachable_since", "logs_routine")
 
-    def __init__(self, *, tells_routine: bool = True) -> None:
-        """For ``tells_routine`` see ``RoleEnv.log_routine``."""
-        self.tells_routine = tells_routine
+    def __init__(self, *, logs_routine: bool = True) -> None:
+        """For ``logs_routine`` see ``RoleEnv.log_routine``."""
+        self.logs_routine = logs_routine
         self._bursts: dict[str, _Burst] = {}
         # Unreachable server -> since when, on the loop's clock.
         self._unreachable_since: dict[str, float] = {}

@@ -28,14 +28,14 @@ class StepClock:
     ) -> None:
         self._now = now
         self._used = used
-        self._asked_at = now()
+        self._sampled_at = now()
         self._used_s = used()
 
     def begin(self) -> float:
         """A step begins; returns what ``took`` wants to know."""
         now = self._now()
-        if now - self._asked_at > FINE_S:
-            self._asked_at = now
+        if now - self._sampled_at > FINE_S:
+            self._sampled_at = now
             self._used_s = self._used()
         return now
 

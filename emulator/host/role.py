@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.notices import Notices
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 
 if TYPE_CHECKING:
     import random
@@ -41,7 +41,7 @@ class RoleEnv:
     on_ready: Callable[[str], None] = _ignore
     notices: Notices = field(default_factory=Notices)
     # Servers without credentials listen with it.
-    guard: Guard = field(default_factory=Guard)
+    guard: PeerUidCheck = field(default_factory=PeerUidCheck)
     # A node starts with many others, and is told when they are there: see ``node/gathering.py``.
     gathers: bool = False
 
@@ -59,7 +59,7 @@ class RoleEnv:
 
         A role in a terminal tells it.  The log files of a cluster would grow with each pod.
         """
-        if self.notices.tells_routine:
+        if self.notices.logs_routine:
             self.log_event(kind, what)
 
     def server(self, name: str) -> ServerNotices:
@@ -68,7 +68,7 @@ class RoleEnv:
 
     def guarded_as(self, *, is_open: bool, option: str) -> RoleEnv:
         """The same, with the guard open or not; ``option`` is the command that opens it."""
-        return replace(self, guard=Guard(self.log, is_open=is_open, option=option))
+        return replace(self, guard=PeerUidCheck(self.log, is_open=is_open, option=option))
 
     def child(self, name: str) -> RoleEnv:
         """The environment for a part of this role: its own log name, no ``on_ready``."""

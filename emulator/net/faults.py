@@ -180,10 +180,10 @@ class ProcessFault:
 
     def as_link_fault(self) -> LinkFault:
         """Return the fault as its peers see it: packets are lost, or responses are late."""
-        late = Impairment(0 if self.delay_s else 100, f"{self} (podwire heal)", self.delay_s)
+        symptom = Impairment(0 if self.delay_s else 100, f"{self} (podwire heal)", self.delay_s)
         if self.program == DNS:
-            return LinkFault((DNS_PODS,), (), late._replace(port=_DNS_PORT), bool(self.delay_s))
-        return LinkFault(machines(self.machine), (), late)
+            return LinkFault((DNS_PODS,), (), symptom._replace(port=_DNS_PORT), bool(self.delay_s))
+        return LinkFault(machines(self.machine), (), symptom)
 
     def with_remedy(self) -> str:
         """Return the description, and how to end the fault."""

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.guard import Guard
+    from podwire.emulator.host.sockets.guard import PeerUidCheck
 
 # Connections that wait in the kernel to be accepted.
 BACKLOG = 1024
@@ -35,9 +35,9 @@ class Listeners:
     """All listening sockets of a server; ``urls`` has those for clients, in the given order."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, guard: Guard, knows_users: Callable[[], bool]
+        self, loop: asyncio.AbstractEventLoop, guard: PeerUidCheck, knows_users: Callable[[], bool]
     ) -> None:
-        """For ``knows_users`` see ``Guard.listen``."""
+        """For ``knows_users`` see ``PeerUidCheck.listen``."""
         self._loop = loop
         self._guard = guard
         self._knows_users = knows_users

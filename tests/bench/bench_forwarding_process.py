@@ -16,7 +16,7 @@ import socket
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
@@ -72,7 +72,7 @@ async def forward(channel: Connection) -> tuple[int, float, float]:
     root.addr_add("eth0", plan.node_ip(0), 24)
     nic = root.devices["eth0"]
     assert isinstance(nic, Underlay)
-    driver = UnderlayDriver(kernel, nic, FORWARDER, loop=loop, guard=Guard())
+    driver = UnderlayDriver(kernel, nic, FORWARDER, loop=loop, guard=PeerUidCheck())
     await driver.start()
     root.link_add(
         "flannel.1",

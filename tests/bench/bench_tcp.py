@@ -18,7 +18,7 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.ip.fib import Route
@@ -64,7 +64,7 @@ class Node:
             HOSTS[number],
             offload=offload,
             loop=self.loop,
-            guard=Guard(),
+            guard=PeerUidCheck(),
             is_local_peer=lambda host: host in HOSTS,
         )
 

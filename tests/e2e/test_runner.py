@@ -14,7 +14,7 @@ import pytest
 
 from podwire.emulator.host.linux.calls import MS_BIND, MS_REC
 from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
-from podwire.emulator.host.linux.twins import Twins
+from podwire.emulator.host.linux.twins import HostNamespaces
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.joined_programs import skip_without_namespaces
 
@@ -63,7 +63,7 @@ class Containers:
         nothing = os.open(os.devnull, os.O_RDONLY)
         streams = (nothing, writable, writable)
         try:
-            answer, more = await self.runner.ask(operation, streams, argv=argv, env=ENV, **fields)
+            answer, more = await self.runner.call(operation, streams, argv=argv, env=ENV, **fields)
         except RunnerError:
             os.close(readable)
             raise
@@ -90,7 +90,9 @@ async def containers() -> AsyncIterator[Containers]:
     made = Containers()
     async with asyncio.timeout(60):
         await made.runner.start()
-        _, given = await made.runner.ask("sandbox", name="pod", hostname="web", interface=INTERFACE)
+        _, given = await made.runner.call(
+            "sandbox", name="pod", hostname="web", interface=INTERFACE
+        )
     yield made
     made.runner.close()
     for descriptor in given:
@@ -112,7 +114,7 @@ async def test_more_programs_run_in_a_container_until_it_ends(containers: Contai
     first, said = await containers.start("run", "sleep", "1000", sandbox="pod", mounts=[PROC])
     assert await containers.output("exec", "cat", "/proc/1/comm", pid=first) == ("sleep\n", 0)
     second, also = await containers.start("exec", "sleep", "1000", pid=first)
-    await containers.runner.ask("kill", pid=first, signal=signal.SIGKILL)
+    await containers.runner.call("kill", pid=first, signal=signal.SIGKILL)
     async with asyncio.timeout(60):
         assert [await containers.exit_of(pid) for pid in (first, second)] == [137, 137]
     os.close(said)
@@ -154,20 +156,20 @@ async def test_all_end_with_the_runner(containers: Containers) -> None:
         assert await asyncio.to_thread(os.read, said, 1) == b""
     os.close(said)
     with pytest.raises(RunnerError, match="has exited"):
-        await containers.runner.ask("end", name="pod")
+        await containers.runner.call("end", name="pod")
 
 
 async def test_requests_wait_while_the_runner_is_busy(containers: Containers) -> None:
     """A socket holds some 200 of them."""
     first, said = await containers.start("run", "sleep", "1000", sandbox="pod")
     for _ in range(400):
-        containers.runner.tell("kill", pid=first, signal=signal.SIGCONT)
+        containers.runner.notify("kill", pid=first, signal=signal.SIGCONT)
     async with asyncio.timeout(60):
         assert await containers.output("exec", "echo", "on", pid=first) == ("on\n", 0)
 
     def ask_without_end() -> None:
         for _ in range(10_000):
-            containers.runner.tell("kill", pid=first, signal=signal.SIGCONT)
+            containers.runner.notify("kill", pid=first, signal=signal.SIGCONT)
 
     with pytest.raises(RunnerError, match="is not responding: 256 requests are pending"):
         ask_without_end()
@@ -182,7 +184,7 @@ async def test_a_program_ends_if_nobody_waits_for_its_start(
     first, said = await containers.start("run", "sleep", "1000", sandbox="pod")
     readable, writable = os.pipe()
     asking = asyncio.create_task(
-        containers.runner.ask("exec", [writable] * 3, argv=["sleep", "1000"], env=ENV, pid=first)
+        containers.runner.call("exec", [writable] * 3, argv=["sleep", "1000"], env=ENV, pid=first)
     )
     await asyncio.sleep(0)
     os.close(writable)
@@ -219,19 +221,19 @@ async def test_a_network_that_nobody_waits_for_leaves_no_runner() -> None:
     kernel = Kernel("node", clock=asyncio.get_running_loop().time, rng=random.Random(1))
     pod, other = kernel.netns_add("pod"), kernel.netns_add("other")
     pod.link_add("eth0", "veth", mac=b"\x02\0\0\0\0\x01", peer="eth0", peer_ns=other)
-    twins = Twins(kernel, logging.getLogger("twins"))
+    host_namespaces = HostNamespaces(kernel, logging.getLogger("namespaces"))
     async with asyncio.timeout(60):
         for has_runner in (False, True):
-            making = asyncio.create_task(twins.get(pod, "web"))
-            while children() == before or (has_runner and twins._runner is None):
+            making = asyncio.create_task(host_namespaces.get(pod, "web"))
+            while children() == before or (has_runner and host_namespaces._runner is None):
                 await asyncio.sleep(0)
             making.cancel()
             await asyncio.wait({making})
             assert making.cancelled()
             while children() != before:
                 await asyncio.sleep(0.01)
-        twin = await twins.get(pod, "web")
+        host_ns = await host_namespaces.get(pod, "web")
         kernel.netns_del("pod")
-        await twin.gone.wait()
+        await host_ns.gone.wait()
         while children() != before:
             await asyncio.sleep(0.01)

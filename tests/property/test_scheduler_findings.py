@@ -76,9 +76,9 @@ class Twins:
         remembered, computed = (schedule(info, one, random.Random(seed)) for one in self.both)
         assert (remembered.node, remembered.message) == (computed.node, computed.message)
         ways = [
-            (way.node, [victim.uid for victim in way.victims], way.broken)
-            for way in (remembered.preemption, computed.preemption)
-            if way is not None
+            (candidate.node, [victim.uid for victim in candidate.victims], candidate.broken)
+            for candidate in (remembered.preemption, computed.preemption)
+            if candidate is not None
         ]
         if ways:
             assert ways[0] == ways[-1]

@@ -299,12 +299,12 @@ class AdmissionControl:
     def names(self, request: AdmissionRequest, version: str, uid: str) -> Object:
         """The variables of expressions."""
         from podwire.emulator.kube.apimachinery.cel.authorization import (
+            Attributes,
             Decision,
-            Question,
             authorizer,
         )
 
-        def decide(query: Question, verb: str) -> Decision:
+        def decide(query: Attributes, verb: str) -> Decision:
             if self._authorize is None:
                 return Decision(True)
             user = request.request_info.user
@@ -315,7 +315,7 @@ class AdmissionControl:
             return Decision(*self._authorize(user, wanted))
 
         resource = request.resource
-        about = Question(
+        about = Attributes(
             group=resource.group, resource=resource.plural, subresource=request.subresource,
             namespace=request.namespace, name=request.name,
         )  # fmt: skip
@@ -348,12 +348,12 @@ class AdmissionControl:
         meta, spec = pod.get("metadata") or {}, pod.get("spec") or {}
         found = podsecurity.findings(limits["enforce"], meta, spec) if enforces else []
         if found:
-            text = f'violates PodSecurity "{limits["enforce"]}": {podsecurity.told(found)}'
+            text = f'violates PodSecurity "{limits["enforce"]}": {podsecurity.describe(found)}'
             resource = request.resource
             raise errors.forbidden(resource.plural, resource.group, request.name, text)
         if found := podsecurity.findings(limits["warn"], meta, spec):
             request.request_info.warnings.append(
-                f'would violate PodSecurity "{limits["warn"]}": {podsecurity.told(found)}'
+                f'would violate PodSecurity "{limits["warn"]}": {podsecurity.describe(found)}'
             )
 
     def _secure_namespace(self, request: AdmissionRequest) -> None:

@@ -72,7 +72,7 @@ class NamespaceLimits:
             found = resource.strategy.validate(obj)
             if found:
                 raise errors.invalid(resource.kind, resource.group, name_of(obj), found)
-        why = limitranger.refusal(resource.group_resource, obj, ranges)
+        why = limitranger.violation(resource.group_resource, obj, ranges)
         if why:
             raise errors.forbidden(resource.plural, resource.group, _requested_name(obj), why)
 
@@ -105,6 +105,6 @@ class NamespaceLimits:
             if not quota.counted_kinds(each, (kind,)):
                 continue
             used = quota.used_of(each, objects, now)
-            why = quota.refusal(each, used, kind, new, old, now)
+            why = quota.violation(each, used, kind, new, old, now)
             if why:
                 raise errors.forbidden(resource.plural, resource.group, _requested_name(new), why)

@@ -16,7 +16,7 @@ from podwire.agents.bird.core.monitoring.mrt import table_dump
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.reply import TOO_LONG, Dialect, final, frame
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import FOR_ALL, Guard
+from podwire.emulator.host.sockets.guard import FOR_ALL, PeerUidCheck
 from podwire.emulator.host.sockets.listener import BACKLOG
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class BirdControl:
         version: str = "",
         config_name: str = "/etc/calico/confd/config/bird.cfg",
         bfd_rows: Callable[[], Sequence[BfdRow]] = tuple,
-        guard: Guard = FOR_ALL,
+        guard: PeerUidCheck = FOR_ALL,
     ) -> None:
         """``root`` is the node's "/": files that commands name are in it.
 

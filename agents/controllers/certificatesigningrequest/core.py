@@ -21,7 +21,7 @@ SIGNERS: Final = (CLIENT, KUBELET_CLIENT, KUBELET_SERVING)
 CLIENT_AUTH, SERVER_AUTH = "client auth", "server auth"
 HANDSHAKE: Final = ("digital signature", "key encipherment")
 # How long requests are kept: with an answer, and without one.
-ANSWERED_S: Final = 3600.0
+DECIDED_S: Final = 3600.0
 PENDING_S: Final = 24 * 3600.0
 # --cluster-signing-duration, and the shortest that a request may ask for.
 VALID_S: Final = 365 * 24 * 3600
@@ -56,7 +56,7 @@ def is_to_sign(request: Object) -> bool:
     )
 
 
-def asks_for_itself(request: Object, requested: Requested) -> bool:
+def is_self_request(request: Object, requested: Requested) -> bool:
     """Whether a kubelet asks for a client certificate of its own, which is approved by itself."""
     spec = request["spec"]
     return (
@@ -100,8 +100,8 @@ def complaint(request: Object, requested: Requested) -> str:
 
 def valid_s(request: Object) -> int:
     """For how long the certificate is valid."""
-    asked = request["spec"].get("expirationSeconds") or VALID_S
-    return min(max(int(asked), SHORTEST_S), VALID_S)
+    requested_s = request["spec"].get("expirationSeconds") or VALID_S
+    return min(max(int(requested_s), SHORTEST_S), VALID_S)
 
 
 def with_condition(request: Object, kind: str, reason: str, message: str, now: float) -> Object:
@@ -127,5 +127,5 @@ def deleted_at(request: Object) -> float:
             waits = kind == "Approved" and not (request.get("status") or {}).get("certificate")
             if waits:
                 break
-            return parse_time(found.get("lastUpdateTime") or None) + ANSWERED_S
+            return parse_time(found.get("lastUpdateTime") or None) + DECIDED_S
     return created + PENDING_S

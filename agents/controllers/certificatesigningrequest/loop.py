@@ -41,28 +41,28 @@ class CertificateLoop:
             return await self._context.carry_out(Plan((old,)))
         is_to_sign = core.is_to_sign(request)
         if is_to_sign or request["spec"].get("signerName") == core.KUBELET_CLIENT:
-            await self._answer(request, now, is_to_sign=is_to_sign)
+            await self._process(request, now, is_to_sign=is_to_sign)
         return left_s
 
-    async def _answer(self, request: Object, now: float, *, is_to_sign: bool) -> None:
+    async def _process(self, request: Object, now: float, *, is_to_sign: bool) -> None:
         # Few clusters need it.
         from podwire.agents.controllers.certificatesigningrequest.signing import SigningRequest
 
         try:
-            asked = SigningRequest(request)
+            csr = SigningRequest(request)
         except PodwireError as error:
             if is_to_sign:
                 await self._fail(request, str(error), now)
             return
         if is_to_sign:
-            await self._sign(request, asked, now)
-        elif core.asks_for_itself(request, asked.requested) and await self._may(request):
+            await self._sign(request, csr, now)
+        elif core.is_self_request(request, csr.requested) and await self._may(request):
             text = "Auto approving self kubelet client certificate after SubjectAccessReview."
             status = core.with_condition(request, "Approved", "AutoApproved", text, now)
             await self._write(request, status, "approval")
 
-    async def _sign(self, request: Object, asked: SigningRequest, now: float) -> None:
-        if why := core.complaint(request, asked.requested):
+    async def _sign(self, request: Object, csr: SigningRequest, now: float) -> None:
+        if why := core.complaint(request, csr.requested):
             await self._fail(request, why, now)
             return
         config = self._context.config
@@ -70,7 +70,7 @@ class CertificateLoop:
             self._context.log.error("cannot sign request %s: no CA is configured", name_of(request))
             return
         try:
-            made = asked.sign(Path(config.signing_cert), Path(config.signing_key), now)
+            made = csr.sign(Path(config.signing_cert), Path(config.signing_key), now)
         except PodwireError as error:
             self._context.log.error("cannot sign request %s: %s", name_of(request), error)
             return

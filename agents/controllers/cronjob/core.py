@@ -112,7 +112,7 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
     actions: list[Action] = []
     status = copy.deepcopy(cron.get("status") or {})
 
-    def tell(type_: str, reason: str, message: str) -> None:
+    def emit(type_: str, reason: str, message: str) -> None:
         actions.append(Emit(reference, type_, reason, message))
 
     def forget(uid: str) -> None:
@@ -121,7 +121,7 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
     def delete(job: Object) -> None:
         name = name_of(job)
         actions.append(Delete(JOBS, namespace_of(job), name, uid_of(job), "Background"))
-        tell("Normal", "SuccessfulDelete", f"Deleted job {name}")
+        emit("Normal", "SuccessfulDelete", f"Deleted job {name}")
         forget(uid_of(job))
 
     def plan(due: DueJob | None = None, again_s: float | None = None) -> CronPlan:
@@ -138,18 +138,18 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
         if ended is None:
             if uid not in active:
                 text = f"Saw a job that the controller did not create or forgot: {name_of(job)}"
-                tell("Warning", "UnexpectedJob", text)
+                emit("Warning", "UnexpectedJob", text)
             continue
         if uid in active:
             forget(uid)
             text = f"Saw completed job: {name_of(job)}, condition: {ended}"
-            tell("Normal", "SawCompletedJob", text)
+            emit("Normal", "SawCompletedJob", text)
         done = (job.get("status") or {}).get("completionTime")
         if done and parse_time(done) > parse_time(status.get("lastSuccessfulTime")):
             status["lastSuccessfulTime"] = done
     for uid, ref in active.items():
         if uid not in known:
-            tell("Normal", "MissingJob", f"Active job went missing: {ref['name']}")
+            emit("Normal", "MissingJob", f"Active job went missing: {ref['name']}")
             forget(uid)
     if is_deleting(cron):
         return plan()
@@ -158,7 +158,7 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
         zone = time_zone(spec.get("timeZone") or "")
     except ScheduleError as error:
         text = f"invalid timeZone: {quote(spec['timeZone'])}: {error}"
-        tell("Warning", "UnknownTimeZone", text)
+        emit("Warning", "UnknownTimeZone", text)
         return plan()
     if spec.get("suspend"):
         return plan()
@@ -166,7 +166,7 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
         times = _Times(parse_schedule(spec.get("schedule") or ""), zone)
     except ScheduleError as error:
         text = f"unparseable schedule: {quote(spec.get('schedule') or '')} : {error}"
-        tell("Warning", "UnparseableSchedule", text)
+        emit("Warning", "UnparseableSchedule", text)
         return plan()
     again_s = times.next_s(cron, now)
     at = times.last_due(cron, now, deadline=True)
@@ -175,14 +175,14 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
         if missed is not None:
             when = datetime.datetime.fromtimestamp(missed, datetime.UTC)
             text = f"{when:%a, %d %b %Y %H:%M:%S %z}"
-            tell("Warning", "MissSchedule", f"Missed scheduled time to start a job: {text}")
+            emit("Warning", "MissSchedule", f"Missed scheduled time to start a job: {text}")
         return plan(again_s=again_s)
     if times.has_too_many_missed(cron, now):
         text = (
             "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check "
             "clock skew"
         )
-        tell("Warning", "TooManyMissedTimes", text)
+        emit("Warning", "TooManyMissedTimes", text)
     running = status.get("active") or []
     if any(ref["name"] == job_name(cron, at) for ref in running):
         return plan(again_s=again_s)
@@ -191,7 +191,7 @@ def plan_cronjob(cron: Object, jobs: Sequence[Object], now: float) -> CronPlan:
         text = (
             "Not starting job because prior execution is running and concurrency policy is Forbid"
         )
-        tell("Normal", "JobAlreadyActive", text)
+        emit("Normal", "JobAlreadyActive", text)
         return plan(again_s=again_s)
     if policy == "Replace":
         for ref in list(running):

@@ -86,12 +86,12 @@ class BudgetLoop:
     async def _sync(self, budget: Object, pods: list[Object]) -> float | None:
         now = self._context.now()
         if not pods:
-            self._tell(budget, "Normal", "NoPods", "No matching pods found")
+            self._record_event(budget, "Normal", "NoPods", "No matching pods found")
         try:
             scale = await self._scale(pods) if needs_scales(budget) else 0
         except _CannotCountError as error:
             text = f"Failed to calculate the number of expected pods: {error}"
-            self._tell(budget, "Warning", "CalculateExpectedPodCountFailed", text)
+            self._record_event(budget, "Warning", "CalculateExpectedPodCountFailed", text)
             await self._writes.write_status(budget, failed_status(budget, str(error), now))
             return None
         plan = plan_budget(budget, pods, scale, now)
@@ -145,7 +145,7 @@ class BudgetLoop:
             raise _CannotCountError(text) from None
         return owner["uid"], int((scale.get("spec") or {}).get("replicas") or 0)
 
-    def _tell(self, budget: Object, type_: str, reason: str, text: str) -> None:
+    def _record_event(self, budget: Object, type_: str, reason: str, text: str) -> None:
         reference = object_reference(budget, PODDISRUPTIONBUDGETS)
         self._context.emit(Emit(reference, type_, reason, text))
 

@@ -50,7 +50,7 @@ class AutoscalerLoop:
         if hpa is None or is_deleting(hpa):
             return None
         autoscaler = self._autoscalers.setdefault(key, Autoscaler())
-        step, target = await self._look(autoscaler, hpa)
+        step, target = await self._evaluate(autoscaler, hpa)
         if step.replicas is not None and target is not None:
             try:
                 await self._scale(hpa, target, step.replicas)
@@ -62,7 +62,7 @@ class AutoscalerLoop:
         await self._writes.write_status(hpa, step.status)
         return self._period_s
 
-    async def _look(self, autoscaler: Autoscaler, hpa: Object) -> tuple[Step, Resource | None]:
+    async def _evaluate(self, autoscaler: Autoscaler, hpa: Object) -> tuple[Step, Resource | None]:
         """The next step, and the kind that is scaled."""
         context, now = self._context, self._context.now
         wanted = hpa["spec"]["scaleTargetRef"]
@@ -83,7 +83,7 @@ class AutoscalerLoop:
             metrics = await self._metrics(namespace, selector)
         except (ApiError, SelectorError) as error:
             pods, metrics = [], f"unable to fetch metrics from resource metrics API: {error}"
-        return autoscaler.look(hpa, scale, pods, metrics, now()), target
+        return autoscaler.evaluate(hpa, scale, pods, metrics, now()), target
 
     async def _metrics(self, namespace: str, selector: str) -> list[Object]:
         """What the pods use; ApiError if nobody measures it."""

@@ -51,8 +51,8 @@ def plan_address(
     problem = _problem(found, pool, is_taken)
     if problem:
         text = f"Error syncing load balancer: failed to ensure load balancer: {problem}"
-        told = () if has_failed else (Emit(reference, "Warning", FAILED, text),)
-        return Plan(told, AGAIN_S)
+        events = () if has_failed else (Emit(reference, "Warning", FAILED, text),)
+        return Plan(events, AGAIN_S)
     return Plan(
         (
             Emit(reference, "Normal", "EnsuringLoadBalancer", "Ensuring load balancer"),

@@ -112,7 +112,7 @@ class NodeLoop:
         else:
             self._ailing[name] = None
         if status != before and "True" in (status, before):
-            self._tell_readiness(node)
+            self._report_readiness(node)
         if before not in (None, status):
             if before == "True":
                 self._context.emit(node_event(node, "NodeNotReady"))
@@ -127,7 +127,7 @@ class NodeLoop:
                 await context.do(action)
         return soonest(left_s if left_s > 0 else None, wait_s)
 
-    def _tell_readiness(self, node: Object) -> None:
+    def _report_readiness(self, node: Object) -> None:
         condition = condition_of(node, "Ready") or {}
         if condition.get("status") == "True":
             self._context.log_event("node Ready", name_of(node))

@@ -89,10 +89,10 @@ class Kinds:
         for key, resource in known.items():
             if found.get(key) != resource:
                 self._informers.drop(resource)
-                for tell in self._on_gone:
-                    tell(resource)
+                for notify in self._on_gone:
+                    notify(resource)
         for key, resource in found.items():
             if known.get(key) != resource:
-                for tell in self._on_kind:
-                    tell(resource)
+                for notify in self._on_kind:
+                    notify(resource)
         return None

@@ -120,9 +120,9 @@ class OwnedPods:
                 # The owner is about to go as well.
                 self._expectations.creation_seen(key_of(owner))
                 return
-            self._tell(owner, "Warning", "FailedCreate", f"Error creating: {error}")
+            self._record_event(owner, "Warning", "FailedCreate", f"Error creating: {error}")
             raise
-        self._tell(owner, "Normal", "SuccessfulCreate", f"Created pod: {name_of(pod)}")
+        self._record_event(owner, "Normal", "SuccessfulCreate", f"Created pod: {name_of(pod)}")
 
     async def delete(self, owner: Object, pods: Sequence[Object]) -> None:
         """Delete pods all at once; raises the first ApiError after all were tried."""
@@ -145,13 +145,13 @@ class OwnedPods:
             self._expectations.deletion_seen(key, uid_of(pod))
             if error.is_not_found or error.is_conflict:
                 return
-            self._tell(owner, "Warning", "FailedDelete", f"Error deleting: {error}")
+            self._record_event(owner, "Warning", "FailedDelete", f"Error deleting: {error}")
             raise
         except BaseException:
             self._expectations.deletion_seen(key, uid_of(pod))
             raise
-        self._tell(owner, "Normal", "SuccessfulDelete", f"Deleted pod: {name_of(pod)}")
+        self._record_event(owner, "Normal", "SuccessfulDelete", f"Deleted pod: {name_of(pod)}")
 
-    def _tell(self, owner: Object, type_: str, reason: str, message: str) -> None:
+    def _record_event(self, owner: Object, type_: str, reason: str, message: str) -> None:
         reference = object_reference(owner, self._resource)
         self._context.emit(Emit(reference, type_, reason, message))

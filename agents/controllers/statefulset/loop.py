@@ -126,9 +126,9 @@ class StatefulSetLoop:
         except ApiError as error:
             if error.is_already_exists or error.is_namespace_terminating:
                 return
-            self._tell(owner, "Warning", "FailedCreate", f"{what} failed error: {error}")
+            self._record_event(owner, "Warning", "FailedCreate", f"{what} failed error: {error}")
             raise
-        self._tell(owner, "Normal", "SuccessfulCreate", f"{what} {done}")
+        self._record_event(owner, "Normal", "SuccessfulCreate", f"{what} {done}")
 
     async def _delete(self, owner: Object, pod: Object) -> None:
         ordinal = ordinal_of(owner, pod)
@@ -139,7 +139,7 @@ class StatefulSetLoop:
         namespace, name = namespace_of(pod), name_of(pod)
         await self._context.do(Delete(PODS, namespace, name, uid_of(pod)))
         text = f"delete Pod {name} in StatefulSet {name_of(owner)} successful"
-        self._tell(owner, "Normal", "SuccessfulDelete", text)
+        self._record_event(owner, "Normal", "SuccessfulDelete", text)
 
     async def _leave_to(self, pod: Object, claim: str) -> None:
         """Have a claim deleted with its pod."""
@@ -149,7 +149,7 @@ class StatefulSetLoop:
             body = {"metadata": {"ownerReferences": [reference]}}
             await self._context.do(Patch(PERSISTENTVOLUMECLAIMS, namespace, claim, body))
 
-    def _tell(self, owner: Object, type_: str, reason: str, text: str) -> None:
+    def _record_event(self, owner: Object, type_: str, reason: str, text: str) -> None:
         self._context.emit(Emit(object_reference(owner, STATEFULSETS), type_, reason, text))
 
 

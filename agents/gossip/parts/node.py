@@ -40,7 +40,7 @@ from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.notes import Notes
+from podwire.emulator.base.notes import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
@@ -173,7 +173,7 @@ class GossipNode(NodeNetwork):
         self._checking: asyncio.TimerHandle | None = None
         self._update: asyncio.Handle | None = None
         self._is_informed = asyncio.Event()
-        self._notes = Notes()
+        self._notes = RateLimitedWarnings()
         self._running: asyncio.Task[None] | None = None
         # Why this node does not take part any more.
         self._end = ""

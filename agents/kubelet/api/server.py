@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.meter import Meter
     from podwire.agents.kubelet.worker import PodWorker
     from podwire.emulator.base.clock import Clock
-    from podwire.emulator.host.sockets.guard import Guard, GuardedSocket
+    from podwire.emulator.host.sockets.guard import GuardedSocket, PeerUidCheck
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.workloads.context import ByteSink
 
@@ -56,7 +56,7 @@ class KubeletServer:
         find: Find,
         pods: Callable[[], list[Mapping[str, Any]]],
         network: StackNetwork,
-        guard: Guard,
+        guard: PeerUidCheck,
         meter: Meter,
     ) -> None:
         self._config = config

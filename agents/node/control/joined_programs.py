@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
-    from podwire.emulator.host.linux.twins import Twin, Twins
+    from podwire.emulator.host.linux.twins import HostNamespace, HostNamespaces
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
@@ -53,12 +53,12 @@ class JoinedPrograms:
         config: NodeConfig,
         kernel: Kernel,
         kubelet: Callable[[], Kubelet | None],
-        twins: Twins,
+        host_namespaces: HostNamespaces,
     ) -> None:
         self._config = config
         self._kernel = kernel
         self._kubelet = kubelet
-        self._twins = twins
+        self._host_namespaces = host_namespaces
 
     async def serve(
         self, call: Call, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -76,7 +76,7 @@ class JoinedPrograms:
             if place is None:
                 writer.write(frame({"missing": True}))
                 return
-            twin = await self._twins.get(place.ns, place.hostname)
+            host_ns = await self._host_namespaces.get(place.ns, place.hostname)
         except NoNamespacesError as error:
             reason = explain(read_machine(), error.errno, str(error))
             writer.write(frame({"error": f"cannot run real programs: {reason}"}))
@@ -86,8 +86,8 @@ class JoinedPrograms:
             writer.write(frame({"error": str(error), "usage": usage}))
             return
         answer = {"hostname": place.hostname, "files": place.files}
-        self._send(writer, answer, (self._twins.user_namespace, twin.network))
-        if await _is_gone_first(twin, reader):
+        self._send(writer, answer, (self._host_namespaces.user_namespace, host_ns.network))
+        if await _is_gone_first(host_ns, reader):
             writer.write(frame({"gone": f"pod {pod}" if pod else self._config.name}))
         elif pod and call.param("owns", bool, False) and (kubelet := self._kubelet()):
             await kubelet.delete_pod(*pod.split("/", 1))
@@ -136,9 +136,9 @@ class JoinedPrograms:
         return Place(self._kernel.root, name, files)
 
 
-async def _is_gone_first(twin: Twin, reader: asyncio.StreamReader) -> bool:
+async def _is_gone_first(host_ns: HostNamespace, reader: asyncio.StreamReader) -> bool:
     """Wait until the twin is gone (True), or the program."""
-    gone = asyncio.ensure_future(twin.gone.wait())
+    gone = asyncio.ensure_future(host_ns.gone.wait())
     left = asyncio.ensure_future(reader.read())
     try:
         await asyncio.wait({gone, left}, return_when=asyncio.FIRST_COMPLETED)

@@ -12,7 +12,7 @@ import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.files.kept_file import KeptFile
-from podwire.emulator.host.sockets.guard import FOR_ALL, Guard
+from podwire.emulator.host.sockets.guard import FOR_ALL, PeerUidCheck
 from podwire.emulator.host.sockets.listener import listen_tcp
 
 if TYPE_CHECKING:
@@ -29,7 +29,9 @@ HOLD_S: Final = 10.0
 class EarlyPorts:
     """The TCP ports of the last start, and of the next."""
 
-    def __init__(self, root: Path, host: str, log: logging.Logger, guard: Guard = FOR_ALL) -> None:
+    def __init__(
+        self, root: Path, host: str, log: logging.Logger, guard: PeerUidCheck = FOR_ALL
+    ) -> None:
         """Listen on ``host`` at the ports that are stored below the node's ``root``."""
         self._file = KeptFile(root / FILE, log)
         self._stored = self._read()

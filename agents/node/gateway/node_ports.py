@@ -12,7 +12,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 from podwire.emulator.net.aio.relay import Relays
 
 if TYPE_CHECKING:
@@ -48,16 +48,16 @@ class NodePorts:
         node_ip: str,
         host: str,
         log: logging.Logger,
-        guard: Guard | None = None,
+        guard: PeerUidCheck | None = None,
         is_node: Callable[[str], bool] = lambda host: False,
         early: EarlyPorts | None = None,
     ) -> None:
         """Listens on the real address ``host`` and connects to the emulated ``node_ip``.
 
-        For ``is_node`` see ``Guard.senders``.  ``early`` may have opened some ports already.
+        For ``is_node`` see ``PeerUidCheck.senders``.  ``early`` may have opened some ports already.
         """
         self._early = early
-        self._guard = guard or Guard(log)
+        self._guard = guard or PeerUidCheck(log)
         self._is_node = is_node
         self._guarded: frozenset[tuple[str, int]] = frozenset()
         self._gateway = gateway

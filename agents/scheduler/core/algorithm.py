@@ -15,7 +15,7 @@ from podwire.agents.scheduler.core.filters import (
     reasons_not_to_fit,
     whole_cluster_error,
 )
-from podwire.agents.scheduler.core.findings import look
+from podwire.agents.scheduler.core.findings import evaluate
 from podwire.agents.scheduler.core.preemption import (
     NEVER,
     NOT_HELPFUL,
@@ -74,7 +74,7 @@ def schedule(
     has_volumes = bool(claims.volumes or claims.waiting)
     fitting = []
     reasons: list[Sequence[str]] = []
-    for info, found in zip(nodes, look(pod, cluster.all_as_seen_by(pod, nodes)), strict=True):
+    for info, found in zip(nodes, evaluate(pod, cluster.all_as_seen_by(pod, nodes)), strict=True):
         against = found.against
         if topology is not None and not against and (reason := topology.reason_not_to_fit(info)):
             against = [reason]
@@ -93,11 +93,11 @@ def schedule(
                 break
     if fitting:
         return Decision(best_node(pod, fitting, rng, nodes, cluster.attracting()).name)
-    way, why = _make_room(pod, cluster, nodes, reasons, claims, budgets)
-    return Decision("", fit_error(len(nodes), reasons, why), way)
+    candidate, why = _preempt(pod, cluster, nodes, reasons, claims, budgets)
+    return Decision("", fit_error(len(nodes), reasons, why), candidate)
 
 
-def _make_room(
+def _preempt(
     pod: PodInfo,
     cluster: ClusterState,
     nodes: Sequence[NodeInfo],
@@ -126,8 +126,8 @@ def _make_room(
         reason = reason or claims.reason_not_to_fit(left.node or {})
         return [reason] if reason else ()
 
-    way, why = find_victims(pod, candidates, tuple(budgets()), refusals)
-    return way, "" if way is not None else [*hopeless, *why]
+    candidate, why = find_victims(pod, candidates, tuple(budgets()), refusals)
+    return candidate, "" if candidate is not None else [*hopeless, *why]
 
 
 def nodes_to_find(number: int) -> int:

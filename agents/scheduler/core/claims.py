@@ -113,7 +113,7 @@ def claims_of(
                 gone = f'bound to non-existent persistentvolume "{bound}"'
                 return PodClaims(f'persistentvolumeclaim "{name}" {gone}')
             volumes.append(volume)
-        elif not bound and _late_class(claim, storage) is not None:
+        elif not bound and _delayed_binding_class(claim, storage) is not None:
             waiting.append(claim)
         else:
             immediate = True
@@ -125,7 +125,7 @@ def claims_of(
     static = tuple(
         static_claim(each, storage.volumes.list(), known.volumes)
         for each in waiting
-        if (_late_class(each, storage) or {}).get("provisioner") == NO_PROVISIONER
+        if (_delayed_binding_class(each, storage) or {}).get("provisioner") == NO_PROVISIONER
     )
     assumed = tuple(known.nodes[key] for key in map(key_of, waiting) if key in known.nodes)
     return PodClaims("", tuple(volumes), tuple(waiting), assumed, static)
@@ -178,10 +178,10 @@ def _is_coming(
     )
 
 
-def _late_class(claim: Mapping[str, Any], storage: Storage) -> Object | None:
+def _delayed_binding_class(claim: Mapping[str, Any], storage: Storage) -> Object | None:
     """Return the claim's class if it waits for the first consumer."""
     wanted = claim["spec"].get("storageClassName")
-    late = (
+    is_delayed = (
         each
         for each in storage.classes.list()
         if each.get("volumeBindingMode") == "WaitForFirstConsumer"
@@ -190,4 +190,4 @@ def _late_class(claim: Mapping[str, Any], storage: Storage) -> Object | None:
             or (wanted is None and annotations_of(each).get(IS_DEFAULT) == "true")
         )
     )
-    return next(late, None)
+    return next(is_delayed, None)

@@ -46,7 +46,7 @@ class PodInfo(NamedTuple):
     labels: Mapping[str, str]
     rules: Rules
     created: str
-    asks: str
+    signature: str
     """All that a node is asked for, in one text: pods with the same fit on the same nodes."""
 
     @property
@@ -76,7 +76,7 @@ def pod_info(pod: Mapping[str, Any]) -> PodInfo:
         labels=labels_of(pod),
         rules=rules_of(spec, namespace_of(pod), labels_of(pod)),
         created=pod["metadata"].get("creationTimestamp") or "",
-        asks=repr((chosen, near, requests, nonzero, ports)),
+        signature=repr((chosen, near, requests, nonzero, ports)),
     )
 
 

@@ -37,17 +37,17 @@ class Finding(NamedTuple):
     resources: int
 
 
-def look(pod: PodInfo, nodes: Iterable[NodeInfo]) -> Iterator[Finding]:
+def evaluate(pod: PodInfo, nodes: Iterable[NodeInfo]) -> Iterator[Finding]:
     """What a pod finds on each node; remembered."""
-    asks = pod.asks
-    return (info.findings.get(asks) or _look(pod, info) for info in nodes)
+    signature = pod.signature
+    return (info.findings.get(signature) or _evaluate(pod, info) for info in nodes)
 
 
-def _look(pod: PodInfo, info: NodeInfo) -> Finding:
+def _evaluate(pod: PodInfo, info: NodeInfo) -> Finding:
     if len(info.findings) >= MAX_KEPT:
         info.findings.clear()
     shares = _shares(pod, info)
-    found = info.findings[pod.asks] = Finding(
+    found = info.findings[pod.signature] = Finding(
         reasons_not_to_fit(pod, info),
         _preferred_taints(pod, info),
         _fulfilled_wishes(pod, info),

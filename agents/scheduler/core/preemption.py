@@ -83,13 +83,13 @@ def find_victims(
     reasons: list[Sequence[str]] = []
     enough = max(MIN_CANDIDATES, len(candidates) * MIN_SHARE // 100)
     for info in candidates:
-        way = _on_node(pod, info, budgets, refusals)
-        if isinstance(way, Preemption):
-            found.append(way)
+        candidate = _on_node(pod, info, budgets, refusals)
+        if isinstance(candidate, Preemption):
+            found.append(candidate)
             if len(found) == enough:
                 break
         else:
-            reasons.append(way)
+            reasons.append(candidate)
     if not found:
         return None, reasons
     # The one whose most important victims run for the shortest time, if all else is equal.
@@ -144,13 +144,13 @@ def _split(
     return guarded, free
 
 
-def _harm(way: Preemption) -> tuple[int, int, int, int]:
-    priorities = [victim.priority for victim in way.victims]
+def _harm(candidate: Preemption) -> tuple[int, int, int, int]:
+    priorities = [victim.priority for victim in candidate.victims]
     # Each victim counts, also one of a negative priority.
     total = sum(priority + (1 << 31) for priority in priorities)
-    return way.broken, max(priorities), total, len(priorities)
+    return candidate.broken, max(priorities), total, len(priorities)
 
 
-def _since(way: Preemption) -> str:
-    highest = max(victim.priority for victim in way.victims)
-    return min(victim.created for victim in way.victims if victim.priority == highest)
+def _since(candidate: Preemption) -> str:
+    highest = max(victim.priority for victim in candidate.victims)
+    return min(victim.created for victim in candidate.victims if victim.priority == highest)

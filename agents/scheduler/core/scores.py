@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.scheduler.core.findings import look
+from podwire.agents.scheduler.core.findings import evaluate
 from podwire.agents.scheduler.core.preferences import (
     MAX_SCORE,
     affinity_scores,
@@ -40,7 +40,7 @@ def best_node(
     """
     spread = spread_scores(pod, fitting, nodes or fitting)
     company = affinity_scores(pod, fitting, nodes or fitting, attracting)
-    found = [*look(pod, fitting)]
+    found = [*evaluate(pod, fitting)]
     taints = _invert([each.taints for each in found])
     affinity = _normalise([each.wishes for each in found])
     scores = [

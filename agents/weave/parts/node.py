@@ -42,7 +42,7 @@ from podwire.agents.weave.parts.policies import LAYOUT
 from podwire.agents.weave.takeover import Takeover
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
-from podwire.emulator.base.notes import Notes
+from podwire.emulator.base.notes import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.aio.stack_http import StackSite
 from podwire.emulator.net.topology import mac_of
@@ -123,7 +123,7 @@ class WeaveNode(NodeNetwork):
         # Why the last connection with a peer ended.
         self._ended: dict[int, str] = {}
         # Why programs that are no nodes could not join.
-        self._refused = Notes()
+        self._refused = RateLimitedWarnings()
         # Set when the ring or an address has changed.
         self._changed = asyncio.Event()
         allocator = self._allocator = self._make_allocator()

@@ -20,7 +20,7 @@ from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.cluster.state.log_file import LogFile
 from podwire.emulator.host.role import RoleEnv
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -88,8 +88,8 @@ def run_role(
     log = set_up_log(name, log_file)
     raise_limit()
     use_small_tls_buffers()
-    notices = Notices(tells_routine=log_file is None)
-    env = RoleEnv(real_clock(), real_rng(), log, on_ready, notices, Guard(log))
+    notices = Notices(logs_routine=log_file is None)
+    env = RoleEnv(real_clock(), real_rng(), log, on_ready, notices, PeerUidCheck(log))
     began_at = env.clock.monotonic()
     try:
         stopped_by = asyncio.run(_run_until_stopped(role, env, lifeline))

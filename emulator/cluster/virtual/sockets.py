@@ -12,7 +12,7 @@ import struct
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,7 +27,7 @@ MAX_DATAGRAMS: Final = 256
 _TTL: Final = [(socket.IPPROTO_IP, socket.IP_TTL, struct.pack("i", 255))]
 
 
-class SimGuard(Guard):
+class SimGuard(PeerUidCheck):
     """Opens sockets on the simulated host of the calling task, which has no other users."""
 
     def __init__(self, fabric: Fabric) -> None:
@@ -35,21 +35,21 @@ class SimGuard(Guard):
         self._fabric = fabric
 
     def listen(self, host: str, port: int, what: str, **_: object) -> Any:
-        """See ``Guard``."""
+        """See ``PeerUidCheck``."""
         return self._fabric.listen([host], port)
 
     def listen_unix(self, path: str, mode: int) -> Any:
-        """See ``Guard``."""
+        """See ``PeerUidCheck``."""
         server = self._fabric.listen([None], 0)
         self._fabric.unix_sockets[path] = server.getsockname()
         return _UnixListener(server)
 
     def udp_socket(self) -> Any:
-        """See ``Guard``."""
+        """See ``PeerUidCheck``."""
         return SimUdpSocket(self._fabric)
 
-    def for_all(self) -> Guard:
-        """See ``Guard``."""
+    def for_all(self) -> PeerUidCheck:
+        """See ``PeerUidCheck``."""
         return self
 
 

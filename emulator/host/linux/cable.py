@@ -35,7 +35,7 @@ MAX_BYTES_PER_TURN: Final = 256 * 1024
 QUOTED: Final = 576 - ipv4.HEADER_LEN - icmpv4.HEADER_LEN
 
 
-class Cable(LocalDelivery):
+class HostLink(LocalDelivery):
     """Drives ``descriptor``, that of a TAP device or packet socket with virtio's headers."""
 
     def __init__(

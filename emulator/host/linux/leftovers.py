@@ -38,14 +38,14 @@ def end_programs(
     if programs_in(namespaces):
         sleep(FIRST_S)
     began = clock()
-    told: set[int] = set()
+    signalled: set[int] = set()
     while (found := programs_in(namespaces)) and clock() < began + GIVE_UP_S:
-        is_late = clock() >= began + GRACE_S
+        is_overdue = clock() >= began + GRACE_S
         for pid in found:
-            if is_late or pid not in told:
-                told.add(pid)
+            if is_overdue or pid not in signalled:
+                signalled.add(pid)
                 with contextlib.suppress(OSError):
-                    os.kill(pid, signal.SIGKILL if is_late else signal.SIGHUP)
+                    os.kill(pid, signal.SIGKILL if is_overdue else signal.SIGHUP)
         sleep(POLL_S)
 
 

@@ -52,11 +52,11 @@ class Netlink:
     def __exit__(self, *_: object) -> None:
         self._socket.close()
 
-    def _ask(self, kind: int, body: bytes, flags: int = 0) -> None:
+    def _request(self, kind: int, body: bytes, flags: int = 0) -> None:
         flags |= NLM_F_REQUEST | NLM_F_ACK
         self._socket.send(struct.pack("=IHHII", 16 + len(body), kind, flags, 1, 0) + body)
-        answer = self._socket.recv(65536)
-        code = -struct.unpack_from("=i", answer, 16)[0]
+        reply = self._socket.recv(65536)
+        code = -struct.unpack_from("=i", reply, 16)[0]
         if code:
             raise OSError(code, os.strerror(code), f"rtnetlink request {kind}")
 
@@ -78,7 +78,7 @@ class Netlink:
             body += attribute(IFLA_ADDRESS, mac)
         if mtu is not None:
             body += attribute(IFLA_MTU, mtu)
-        self._ask(RTM_NEWLINK, body)
+        self._request(RTM_NEWLINK, body)
 
     def add_veth(self, name: str, peer: str, peer_namespace: int) -> None:
         """Make a pair: ``name`` here, ``peer`` in the namespace of that descriptor."""
@@ -86,7 +86,7 @@ class Netlink:
         data = attribute(IFLA_INFO_DATA, attribute(VETH_INFO_PEER, there))
         info = attribute(IFLA_LINKINFO, attribute(IFLA_INFO_KIND, "veth") + data)
         body = bytes(16) + attribute(IFLA_IFNAME, name) + info
-        self._ask(RTM_NEWLINK, body, NLM_F_CREATE | NLM_F_EXCL)
+        self._request(RTM_NEWLINK, body, NLM_F_CREATE | NLM_F_EXCL)
 
     def address(self, name: str, address: str, length: int, *, add: bool = True) -> None:
         """Add an address, without a route to its prefix, or take it away."""
@@ -94,10 +94,10 @@ class Netlink:
         packed = socket.inet_aton(address)
         body += attribute(IFA_LOCAL, packed) + attribute(IFA_ADDRESS, packed)
         if not add:
-            self._ask(RTM_DELADDR, body)
+            self._request(RTM_DELADDR, body)
             return
         body += attribute(IFA_FLAGS, IFA_F_PERMANENT | IFA_F_NOPREFIXROUTE)
-        self._ask(RTM_NEWADDR, body, NLM_F_CREATE | NLM_F_REPLACE)
+        self._request(RTM_NEWADDR, body, NLM_F_CREATE | NLM_F_REPLACE)
 
     def route(
         self,
@@ -126,9 +126,9 @@ class Netlink:
         if source:
             body += attribute(RTA_PREFSRC, socket.inet_aton(source))
         if add:
-            self._ask(RTM_NEWROUTE, body, NLM_F_CREATE | NLM_F_REPLACE)
+            self._request(RTM_NEWROUTE, body, NLM_F_CREATE | NLM_F_REPLACE)
         else:
-            self._ask(RTM_DELROUTE, body)
+            self._request(RTM_DELROUTE, body)
 
     def rule(self, priority: int, table: int, *, incoming: str = "", add: bool = True) -> None:
         """Have packets, or those that came in by an interface, looked up in a table."""
@@ -137,6 +137,6 @@ class Netlink:
         if incoming:
             body += attribute(FRA_IIFNAME, incoming)
         if add:
-            self._ask(RTM_NEWRULE, body, NLM_F_CREATE | NLM_F_EXCL)
+            self._request(RTM_NEWRULE, body, NLM_F_CREATE | NLM_F_EXCL)
         else:
-            self._ask(RTM_DELRULE, body)
+            self._request(RTM_DELRULE, body)

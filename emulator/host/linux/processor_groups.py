@@ -40,7 +40,7 @@ def delegated_group(proc: Path = Path("/proc/self")) -> Path | None:
     return folder if has_cpu and all(os.access(folder / name, os.W_OK) for name in names) else None
 
 
-class ProcessorGroups:
+class CpuCgroups:
     """The groups of one node's containers."""
 
     def __init__(self, folder: Path, owner: str) -> None:

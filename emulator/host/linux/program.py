@@ -74,8 +74,8 @@ def run_program(
 def _run(child: int, errors: int, gone: int) -> ProgramEnd:
     for number in TERMINAL_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
-    with open(errors, "rb") as said:
-        failure = said.read().decode(errors="replace")
+    with open(errors, "rb") as reader:
+        failure = reader.read().decode(errors="replace")
     if failure:
         os.waitpid(child, 0)
         code, where, text = failure.split("\0")

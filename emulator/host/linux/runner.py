@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     # Fields, and descriptors that are given away.
-    Answer = tuple[dict[str, Any], list[int]]
+    Response = tuple[dict[str, Any], list[int]]
 
 # A node with a thousand peers has as many routes, of some 50 bytes each.
 MAX_MESSAGE: Final = 1 << 20
@@ -109,7 +109,7 @@ class Runner:
         self._pauses: set[int] = set()
         self._events = select.poll()
         self.sandboxes: dict[str, Sandbox] = {}
-        self.operations: dict[str, Callable[..., Answer]] = {
+        self.operations: dict[str, Callable[..., Response]] = {
             "sandbox": self.sandbox,
             "follow": self.follow,
             "end": self.end,
@@ -120,24 +120,24 @@ class Runner:
 
     def sandbox(
         self, streams: Sequence[int], name: str, hostname: str, interface: dict[str, Any]
-    ) -> Answer:
+    ) -> Response:
         """Make a pod's or node's namespaces, and the cable to the emulated side."""
         calls.unshare(calls.NEWNET | calls.NEWUTS | calls.NEWIPC)
         try:
-            cable = wires.open_wire(interface["name"])
+            link_fd = wires.open_device(interface["name"])
             try:
                 wires.set_up(interface)
                 socket.sethostname(hostname)
                 made = self.sandboxes[name] = Sandbox(interface)
             except BaseException:
-                os.close(cable)
+                os.close(link_fd)
                 raise
-            self._tell_living()
-            return {}, [cable, os.dup(made.namespaces["net"])]
+            self._report_living()
+            return {}, [link_fd, os.dup(made.namespaces["net"])]
         finally:
             self._go_home()
 
-    def follow(self, streams: Sequence[int], name: str, interface: dict[str, Any]) -> Answer:
+    def follow(self, streams: Sequence[int], name: str, interface: dict[str, Any]) -> Response:
         """Change a sandbox's interface as the emulated ones have changed."""
         made = self.sandboxes[name]
         calls.setns(made.namespaces["net"], calls.NEWNET)
@@ -148,12 +148,12 @@ class Runner:
         finally:
             self._go_home()
 
-    def end(self, streams: Sequence[int], name: str) -> Answer:
+    def end(self, streams: Sequence[int], name: str) -> Response:
         """Forget a sandbox; the programs in it end."""
         made = self.sandboxes.pop(name, None)
         if made is not None:
             made.close()
-            self._tell_living()
+            self._report_living()
         return {}, []
 
     def run(
@@ -165,7 +165,7 @@ class Runner:
         image: dict[str, Any] | None = None,
         processes: str | int = "own",
         **program: Any,
-    ) -> Answer:
+    ) -> Response:
         """Start a container: its mounts are its own, the rest is the sandbox's."""
         made = self.sandboxes[sandbox]
 
@@ -194,7 +194,7 @@ class Runner:
             self._watch_end(sandbox.pause)
         return sandbox.pids
 
-    def exec(self, streams: Sequence[int], pid: int, **program: Any) -> Answer:
+    def exec(self, streams: Sequence[int], pid: int, **program: Any) -> Response:
         """Start one more program in a container."""
         container = self._programs[pid]
         return self._start(program, streams, lambda: calls.setns(container, ALL), container)
@@ -205,7 +205,7 @@ class Runner:
         streams: Sequence[int],
         enter: Callable[[], None],
         pids: int,
-    ) -> Answer:
+    ) -> Response:
         """Start a program in a PID namespace, or in a new one if it is -1."""
         try:
             if pids < 0:
@@ -216,8 +216,8 @@ class Runner:
         finally:
             calls.setns(self._home_pids, calls.NEWPID)
         descriptor = self._watch_end(started.pid)
-        answer = {"pid": started.pid, "process": _number_outside(descriptor)}
-        return answer, [] if started.terminal < 0 else [started.terminal]
+        response = {"pid": started.pid, "process": _number_outside(descriptor)}
+        return response, [] if started.terminal < 0 else [started.terminal]
 
     def _watch_end(self, pid: int) -> int:
         """Have ``_ended`` called when a child ends; returns its descriptor."""
@@ -225,7 +225,7 @@ class Runner:
         self._events.register(descriptor, select.POLLIN)
         return descriptor
 
-    def kill(self, streams: Sequence[int], pid: int, signal: int) -> Answer:
+    def kill(self, streams: Sequence[int], pid: int, signal: int) -> Response:
         """Send a signal; it is no error if the program has ended."""
         if pid in self._programs:
             os.kill(pid, signal)
@@ -248,7 +248,7 @@ class Runner:
         for kind, flag in SANDBOX_KINDS.items():
             calls.setns(self._home[kind], flag)
 
-    def _tell_living(self) -> None:
+    def _report_living(self) -> None:
         inodes = [os.fstat(each.namespaces["net"]).st_ino for each in self.sandboxes.values()]
         os.write(self._living, json.dumps(inodes).encode() + b"\n")
 
@@ -261,10 +261,10 @@ class Runner:
             for descriptor, _ in self._events.poll():
                 if descriptor != self._node.fileno():
                     self._ended(descriptor)
-                elif not self._answer():
+                elif not self._respond():
                     return
 
-    def _answer(self) -> bool:
+    def _respond(self) -> bool:
         """Answer one request; False if the node is gone."""
         try:
             data, streams, _, _ = socket.recv_fds(self._node, MAX_MESSAGE, MAX_DESCRIPTORS)
@@ -275,13 +275,13 @@ class Runner:
         request = json.loads(data)
         number, operation = request.pop("id"), request.pop("op")
         try:
-            answer, descriptors = self.operations[operation](streams, **request)
+            response, descriptors = self.operations[operation](streams, **request)
         except OSError as error:
-            answer, descriptors = failure(error), []
+            response, descriptors = failure(error), []
         except KeyError as error:
-            answer = {"errno": errno.ESRCH, "error": f"{operation}: {error} not found"}
+            response = {"errno": errno.ESRCH, "error": f"{operation}: {error} not found"}
             descriptors = []
-        send(self._node, {"id": number, **answer}, descriptors)
+        send(self._node, {"id": number, **response}, descriptors)
         for descriptor in (*descriptors, *streams):
             os.close(descriptor)
         return True

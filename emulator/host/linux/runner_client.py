@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     # Fields, and the descriptors that came with them.
-    Answer = tuple[dict[str, Any], list[int]]
+    Response = tuple[dict[str, Any], list[int]]
 
 # Where the package is found: the runner has no site-packages, which it does not need.
 PLACE: Final = str(Path(podwire.__file__).parent.parent)
@@ -104,12 +104,12 @@ class RunnerClient:
         """``on_ended`` is called when the runner has ended, and with it all it had made.
 
         ``on_exit`` gets the pid and exit code of each program that ``run`` and ``exec`` started;
-        for a short one that may be before ``ask`` returns.
+        for a short one that may be before ``call`` returns.
         """
         self._on_exit = on_exit
         self._on_ended = on_ended
         self._loop = asyncio.get_running_loop()
-        self._waiting: dict[int, asyncio.Future[Answer]] = {}
+        self._waiting: dict[int, asyncio.Future[Response]] = {}
         self._unsent: deque[tuple[bytes, list[int]]] = deque()
         # Programs that had started when nobody waited for them any more.
         self._unwanted: set[int] = set()
@@ -168,23 +168,23 @@ class RunnerClient:
         """Wait until its process is gone, and with it every program in its sandboxes."""
         await self._reaped.wait()
 
-    async def ask(self, operation: str, streams: Sequence[int] = (), **fields: Any) -> Answer:
+    async def call(self, operation: str, streams: Sequence[int] = (), **fields: Any) -> Response:
         """The answer to a request, and the descriptors that came with it.
 
         ``streams`` are given to a program; they stay open here.  If this is cancelled, a program
         that it starts is killed.
         """
-        number = self.tell(operation, streams, **fields)
-        answer: asyncio.Future[Answer] = self._loop.create_future()
-        self._waiting[number] = answer
+        number = self.notify(operation, streams, **fields)
+        response: asyncio.Future[Response] = self._loop.create_future()
+        self._waiting[number] = response
         try:
-            return await answer
+            return await response
         except asyncio.CancelledError:
-            if not answer.cancelled() and answer.exception() is None:  # both at once
-                self._refuse(*answer.result())
+            if not response.cancelled() and response.exception() is None:  # both at once
+                self._discard_response(*response.result())
             raise
 
-    def tell(self, operation: str, streams: Sequence[int] = (), **fields: Any) -> int:
+    def notify(self, operation: str, streams: Sequence[int] = (), **fields: Any) -> int:
         """Send a request without waiting for its answer; returns its number.
 
         While the runner is busy it waits here.
@@ -230,12 +230,12 @@ class RunnerClient:
             _close_all(streams)
         self._loop.remove_writer(self._socket)
 
-    def _refuse(self, message: dict[str, Any], descriptors: Sequence[int]) -> None:
+    def _discard_response(self, message: dict[str, Any], descriptors: Sequence[int]) -> None:
         """Give back what an answer brought, as nobody waits for it any more."""
         _close_all(descriptors)
         if "pid" in message:
             self._unwanted.add(message["pid"])
-            self.tell("kill", pid=message["pid"], signal=signal.SIGKILL)
+            self.notify("kill", pid=message["pid"], signal=signal.SIGKILL)
 
     def _read(self) -> None:
         assert self._socket is not None
@@ -257,7 +257,7 @@ class RunnerClient:
             return
         future = self._waiting.pop(message.pop("id", 0), None)
         if future is None or future.done():  # nobody waits any more
-            self._refuse(message, descriptors)
+            self._discard_response(message, descriptors)
         elif "error" in message:
             future.set_exception(RunnerError(message["errno"], message["error"]))
         else:

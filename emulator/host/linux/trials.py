@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 MAX_ERROR: Final = 4096
 
 
-class Refusal(NamedTuple):
+class Failure(NamedTuple):
     """The error of a trial; ``errno`` is 0 if it was not Linux that refused."""
 
     errno: int
@@ -46,7 +46,7 @@ def _setting(name: str) -> str:
         return ""
 
 
-def attempt(work: Callable[[], object]) -> Refusal | None:
+def attempt(work: Callable[[], object]) -> Failure | None:
     """Do ``work`` in a forked process; None if it succeeds."""
     readable, writable = os.pipe()
     child = os.fork()
@@ -62,10 +62,10 @@ def attempt(work: Callable[[], object]) -> Refusal | None:
         finally:
             os._exit(0)
     os.close(writable)
-    with open(readable, "rb") as said:
-        number, _, text = said.read().decode().partition(" ")
+    with open(readable, "rb") as reader:
+        number, _, text = reader.read().decode().partition(" ")
     os.waitpid(child, 0)
-    return Refusal(int(number), text) if number else None
+    return Failure(int(number), text) if number else None
 
 
 def use_user_namespace(more: int = 0) -> None:

@@ -9,8 +9,8 @@ import signal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.host.linux.cable import Cable
 from podwire.emulator.host.linux.core.interface import interface_of
+from podwire.emulator.host.linux.link_fd import HostLink
 from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ class Started(NamedTuple):
     process: int
 
 
-class Twin:
+class HostNamespace:
     """A real network namespace with the addresses of an emulated one.
 
     ``network`` is its descriptor, valid until ``gone`` is set.
@@ -51,13 +51,13 @@ class Twin:
         self.gone = asyncio.Event()
 
 
-class Twins:
+class HostNamespaces:
     """All of one kernel, and the runner that owns them; it runs while there are any."""
 
     def __init__(self, kernel: Kernel, log: logging.Logger) -> None:
         self._kernel = kernel
         self._log = log
-        self._twins: dict[str, Twin] = {}
+        self._host_namespaces: dict[str, HostNamespace] = {}
         self._lock = asyncio.Lock()
         self._runner: RunnerClient | None = None
         # Whether one is being made, which needs the runner.
@@ -70,22 +70,22 @@ class Twins:
     @property
     def user_namespace(self) -> int:
         """A descriptor of the user namespace that owns them."""
-        assert self._runner is not None, "get() a twin first"
+        assert self._runner is not None, "get() a namespace first"
         return self._runner.user_namespace
 
     @property
     def first_user(self) -> int:
         """The first subordinate user that containers can have, 0 without any."""
-        assert self._runner is not None, "get() a twin first"
+        assert self._runner is not None, "get() a namespace first"
         return self._runner.first_user
 
-    async def get(self, ns: NetNs, hostname: str) -> Twin:
+    async def get(self, ns: NetNs, hostname: str) -> HostNamespace:
         """The twin of a namespace, made if need be.
 
         Raises PodwireError if this machine does not allow it, UsageError if ``ns`` has no eth0.
         """
         async with self._lock:
-            found = self._twins.get(ns.name)
+            found = self._host_namespaces.get(ns.name)
             if found is None or found.ns is not ns:
                 self._is_making = True
                 try:
@@ -95,7 +95,7 @@ class Twins:
                     self._close_unused()
             return found
 
-    async def _make(self, ns: NetNs, hostname: str) -> Twin:
+    async def _make(self, ns: NetNs, hostname: str) -> HostNamespace:
         interface = interface_of(ns, NIC)
         if self._runner is None:
             runner = RunnerClient(self._runner_ended, self._program_ended)
@@ -106,7 +106,7 @@ class Twins:
                 raise
             self._runner = runner
         try:
-            _, (cable, network) = await self._runner.ask(
+            _, (link_fd, network) = await self._runner.request(
                 "sandbox", name=ns.name, hostname=hostname, interface=interface.message()
             )
         except RunnerError as error:
@@ -117,33 +117,33 @@ class Twins:
         except asyncio.CancelledError:
             self._end(ns.name)
             raise
-        twin = Twin(ns, interface, network)
+        host_ns = HostNamespace(ns, interface, network)
         if ns.name not in self._kernel.netns_names():
-            os.close(cable)
-            self._forget(twin)
+            os.close(link_fd)
+            self._forget(host_ns)
             raise PodwireError("its network namespace was removed during setup")
-        self._twins[ns.name] = twin
+        self._host_namespaces[ns.name] = host_ns
         mac = bytes.fromhex(interface.mac)
-        Cable(cable, ns, mac, asyncio.get_running_loop(), lambda: self._unplugged(twin))
+        HostLink(link_fd, ns, mac, asyncio.get_running_loop(), lambda: self._unplugged(host_ns))
         if self._timer is None:
             self._follow_later()
-        return twin
+        return host_ns
 
     async def start(self, operation: str, streams: Sequence[int], **fields: Any) -> Started:
         """Start a program: ``run`` and ``exec`` of the runner; raises RunnerError."""
         if self._runner is None:
             raise RunnerError(0, "the runner of real programs has exited")
-        answer, descriptors = await self._runner.ask(operation, streams, **fields)
-        ended = self._exit_of(answer["pid"])
-        ended.add_done_callback(lambda _: self._exits.pop(answer["pid"], None))
+        response, descriptors = await self._runner.request(operation, streams, **fields)
+        ended = self._exit_of(response["pid"])
+        ended.add_done_callback(lambda _: self._exits.pop(response["pid"], None))
         terminal = descriptors[0] if descriptors else -1
-        return Started(answer["pid"], ended, terminal, answer["process"])
+        return Started(response["pid"], ended, terminal, response["process"])
 
     def kill(self, pid: int, number: int) -> None:
         """Send a signal to such a program; raises RunnerError if the runner has ended."""
         if self._runner is None:
             raise RunnerError(0, "the runner of real programs has exited")
-        self._runner.tell("kill", pid=pid, signal=number)
+        self._runner.notify("kill", pid=pid, signal=number)
 
     def _exit_of(self, pid: int) -> asyncio.Future[int]:
         return self._exits.setdefault(pid, asyncio.get_running_loop().create_future())
@@ -153,25 +153,25 @@ class Twins:
         if not ended.done():
             ended.set_result(code)
 
-    def _unplugged(self, twin: Twin) -> None:
-        if self._twins.get(twin.ns.name) is twin:
-            del self._twins[twin.ns.name]
-        self._forget(twin)
+    def _unplugged(self, host_ns: HostNamespace) -> None:
+        if self._host_namespaces.get(host_ns.ns.name) is host_ns:
+            del self._host_namespaces[host_ns.ns.name]
+        self._forget(host_ns)
 
-    def _forget(self, twin: Twin) -> None:
-        twin.gone.set()
-        os.close(twin.network)
-        self._end(twin.ns.name)
+    def _forget(self, host_ns: HostNamespace) -> None:
+        host_ns.gone.set()
+        os.close(host_ns.network)
+        self._end(host_ns.ns.name)
         self._close_unused()
 
     def _end(self, name: str) -> None:
         """Have the runner forget a sandbox."""
         if self._runner is not None:
             with contextlib.suppress(RunnerError):  # it hangs, and gives all up when it ends
-                self._runner.tell("end", name=name)
+                self._runner.notify("end", name=name)
 
     def _close_unused(self) -> None:
-        if self._runner is not None and not (self._twins or self._is_making):
+        if self._runner is not None and not (self._host_namespaces or self._is_making):
             self._runner.close()
 
     def _runner_ended(self) -> None:
@@ -181,9 +181,9 @@ class Twins:
         for ended in exits.values():
             if not ended.done():
                 ended.set_result(128 + signal.SIGKILL)
-        for twin in list(self._twins.values()):
-            if isinstance(twin.ns.delivery, Cable):
-                twin.ns.delivery.unplug()
+        for host_ns in list(self._host_namespaces.values()):
+            if isinstance(host_ns.ns.delivery, HostLink):
+                host_ns.ns.delivery.unplug()
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -200,18 +200,20 @@ class Twins:
         """Take changes of the emulated interfaces over."""
         if self._generation != self._kernel.generation and self._runner is not None:
             self._generation = self._kernel.generation
-            for twin in self._twins.values():
-                if NIC not in twin.ns.devices:
+            for host_ns in self._host_namespaces.values():
+                if NIC not in host_ns.ns.devices:
                     continue
-                interface = interface_of(twin.ns, NIC)
-                if interface == twin.interface:
+                interface = interface_of(host_ns.ns, NIC)
+                if interface == host_ns.interface:
                     continue
-                twin.interface = interface
+                host_ns.interface = interface
                 try:
-                    self._runner.tell("follow", name=twin.ns.name, interface=interface.message())
+                    self._runner.notify(
+                        "follow", name=host_ns.ns.name, interface=interface.message()
+                    )
                 except RunnerError as error:
                     self._log.warning(
                         "real programs in %s do not see its new addresses and routes: %s",
-                        *(twin.ns.name or "the node's network", error),
+                        *(host_ns.ns.name or "the node's network", error),
                     )
         self._follow_later()

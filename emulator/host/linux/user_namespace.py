@@ -65,17 +65,17 @@ def enter(more: int = 0) -> int:
         calls.map_ids((0, 0), (uid, gid))
         return 0
     # Who maps other ids than its own must be outside.
-    entered, told = os.pipe()
+    entered, entered_writer = os.pipe()
     mapper = os.fork()
     if mapper == 0:
-        os.close(told)
+        os.close(entered_writer)
         _map_parent(entered, granted, {"newgidmap": gid, "newuidmap": uid})
     os.close(entered)
     try:
         calls.unshare(calls.NEWUSER | more)
-        os.write(told, b".")
+        os.write(entered_writer, b".")
     finally:
-        os.close(told)
+        os.close(entered_writer)
         _, status = os.waitpid(mapper, 0)
     if status == 0:
         return granted.users[1].first
@@ -109,13 +109,13 @@ def call_inside(work: Callable[[int], T]) -> T:
         _work(work, writable)
     os.close(writable)
     try:
-        with open(readable, "rb") as said:
-            answer = said.read()
+        with open(readable, "rb") as reader:
+            reply = reader.read()
     finally:
         os.waitpid(child, 0)
-    if not answer:
+    if not reply:
         raise OSError(0, "the helper process was killed")
-    is_done, result = pickle.loads(answer)
+    is_done, result = pickle.loads(reply)
     if not is_done:
         raise result
     found: T = result
@@ -136,11 +136,11 @@ def _work(work: Callable[[int], object], writable: int) -> NoReturn:
         try:
             first_user = enter()
             calls.prctl(calls.PR_SET_PDEATHSIG, signal.SIGKILL)
-            answer = (True, work(first_user)) if os.getppid() == parent else (False, None)
+            reply = (True, work(first_user)) if os.getppid() == parent else (False, None)
         except Exception as error:
-            answer = (False, error)
+            reply = (False, error)
         with open(writable, "wb") as report:
-            report.write(pickle.dumps(answer))
+            report.write(pickle.dumps(reply))
     finally:
         os._exit(0)
 

@@ -63,23 +63,23 @@ def open_veth(name: str) -> int:
         with Netlink() as netlink:
             netlink.add_veth("wire", name, here)
             netlink.set_link("wire", arp=False)
-        wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_CLOEXEC, 0)
+        sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_CLOEXEC, 0)
         try:
-            wire.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
-            wire.setsockopt(SOL_PACKET, PACKET_QDISC_BYPASS, 1)
+            sock.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
+            sock.setsockopt(SOL_PACKET, PACKET_QDISC_BYPASS, 1)
             for option in (socket.SO_RCVBUF, socket.SO_SNDBUF):
-                wire.setsockopt(socket.SOL_SOCKET, option, PACKET_BUFFER)
-            wire.bind(("wire", ETH_P_IP))
+                sock.setsockopt(socket.SOL_SOCKET, option, PACKET_BUFFER)
+            sock.bind(("wire", ETH_P_IP))
         except OSError:
-            wire.close()
+            sock.close()
             raise
-        return wire.detach()
+        return sock.detach()
     finally:
         setns(here, NEWNET)
         os.close(here)
 
 
-def open_wire(name: str) -> int:
+def open_device(name: str) -> int:
     """Make the device in the first way that this machine allows."""
     try:
         return open_tap(name)

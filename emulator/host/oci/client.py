@@ -129,9 +129,9 @@ class _Download:
         self._digest.update(data)
         self.length = length
 
-    def finish(self, *, may_be_cut: bool) -> None:
+    def finish(self, *, may_be_truncated: bool) -> None:
         if self.blob.size not in (None, self.length):
-            kind = _BrokenError if may_be_cut else ImageError
+            kind = _BrokenError if may_be_truncated else ImageError
             raise kind(
                 f"{self.path} is damaged: it has {self.length} bytes, its declared size is "
                 f"{self.blob.size}"
@@ -179,7 +179,7 @@ class _Server:
         self._credentials = credentials
         self._login = ANONYMOUS
         self._authorizations: dict[tuple[str, str, int], str] = {}
-        self._has_answered = False
+        self._has_responded = False
         self._context: ssl.SSLContext | None = None
         self._session = aiohttp.ClientSession(
             timeout=aiohttp.ClientTimeout(
@@ -197,13 +197,13 @@ class _Server:
             await self._fetch(download, is_last=is_last)
         except (_StatusError, _BrokenError) as error:
             plain = self.endpoint
-            if not plain.may_be_tls or self._has_answered:
+            if not plain.may_be_tls or self._has_responded:
                 raise
             self.endpoint = plain._replace(url=plain.url.replace("http:", "https:", 1))
             try:
                 await self._fetch(download, is_last=is_last)
             except (_UnreachableError, _BrokenError) as second:
-                if self._has_answered:
+                if self._has_responded:
                     raise
                 self.endpoint = plain
                 raise _UnreachableError(f"{error}; with HTTPS: {second}") from None
@@ -252,12 +252,14 @@ class _Server:
                 download.restart()
             while data := await _read(response):
                 download.write(data)
-            download.finish(may_be_cut=response.content_length is None or response.status == 206)
+            download.finish(
+                may_be_truncated=response.content_length is None or response.status == 206
+            )
 
     async def _get(self, url: str, headers: Headers) -> aiohttp.ClientResponse:
         """Send a request, and answer a challenge with each login until one is accepted."""
         response = await self._follow(url, headers)
-        self._has_answered |= response.status != 400  # Go's answer to HTTP on a TLS port
+        self._has_responded |= response.status != 400  # Go's answer to HTTP on a TLS port
         challenges = response.headers.getall("WWW-Authenticate", ())
         if response.status != 401 or not challenges:
             return response

@@ -152,7 +152,7 @@ class ControlServer:
                             await take_over(call, reader, writer)
                             break
                         task = group.create_task(
-                            self._answer(number, call, writer), name=f"control.{call.method}"
+                            self._respond(number, call, writer), name=f"control.{call.method}"
                         )
                         running[number] = (task, call)
                         task.add_done_callback(functools.partial(_forget, running, number))
@@ -163,7 +163,7 @@ class ControlServer:
         except* PeerError as group:
             self._log.warning("control connection closed: %s", group.exceptions[0])
 
-    async def _answer(self, number: int, call: Call, writer: asyncio.StreamWriter) -> None:
+    async def _respond(self, number: int, call: Call, writer: asyncio.StreamWriter) -> None:
         handler = self._handlers.get(call.method)
         try:
             if handler is None:

@@ -1,8 +1,7 @@
-"""Keeps other users of the machine away from servers that have no credentials.
+"""The peer UID check: keeps the host's other users away from servers without credentials.
 
-``Guard.listen`` gives a listening socket that asyncio and aiohttp take as any other (``sock=``),
-``Guard.senders`` the same for a UDP socket.  Only what is bound to a loopback address is guarded:
-nobody can tell whose a connection from elsewhere is.
+``PeerUidCheck.listen`` returns a listening socket for asyncio and aiohttp (``sock=``); ``senders``
+checks a UDP socket.  Only loopback addresses are checked: the owner of a remote socket is unknown.
 """
 
 from __future__ import annotations
@@ -26,17 +25,17 @@ from podwire.emulator.host.sockets.core.guard import (
     Reports,
     Sources,
     Verdict,
-    judge_connection,
-    judge_sender,
-    judge_server,
+    authorize_connection,
+    authorize_sender,
+    authorize_server,
 )
-from podwire.emulator.net.wire.sock_diag import TCP, UDP, emit_query, parse_answer
+from podwire.emulator.net.wire.sock_diag import TCP, UDP, emit_query, parse_reply
 
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.core.refusal import Refusal
+    from podwire.emulator.host.sockets.core.rejection import Rejection
     from podwire.emulator.host.sockets.listener import UnixListener
     from podwire.emulator.net.wire.sock_diag import Endpoint, SocketRecord
 
@@ -44,12 +43,12 @@ if TYPE_CHECKING:
 
 _NETLINK_SOCK_DIAG: Final = 4
 # An answer about one socket has about 200 bytes.
-MAX_ANSWER: Final = 4096
+MAX_REPLY: Final = 4096
 # From this version on the user of a closed socket is known; before, all are root's.
-_TELLS_CLOSED: Final = (6, 18)
+_REPORTS_CLOSED: Final = (6, 18)
 # Refused clients that are told why at the same time, and for how long each may take.
-MAX_REFUSED: Final = 32
-REFUSED_S: Final = 2.0
+MAX_REJECTED: Final = 32
+REJECTED_S: Final = 2.0
 
 
 class SocketOwners:
@@ -58,29 +57,29 @@ class SocketOwners:
     def __init__(self) -> None:
         release = re.match(r"(\d+)\.(\d+)", os.uname().release)
         version = tuple(map(int, release.groups())) if release else (0, 0)
-        self.tells_closed = version >= _TELLS_CLOSED
+        self.reports_closed = version >= _REPORTS_CLOSED
 
     def find(self, protocol: int, first: Endpoint, second: Endpoint) -> SocketRecord | None:
         """See ``emit_query``; raises OSError or WireError."""
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         # Opened each time: it costs less than the answer, and no late one can be mistaken.
-        with socket.socket(socket.AF_NETLINK, kind, _NETLINK_SOCK_DIAG) as asking:
-            asking.send(emit_query(protocol, first, second))
+        with socket.socket(socket.AF_NETLINK, kind, _NETLINK_SOCK_DIAG) as netlink:
+            netlink.send(emit_query(protocol, first, second))
             # The kernel has answered before send returns.
-            return parse_answer(asking.recv(MAX_ANSWER))
+            return parse_reply(netlink.recv(MAX_REPLY))
 
     def check(self) -> None:
         """Raise OSError or WireError if this system does not find sockets that exist."""
         if sys.platform != "linux":
             raise OSError(errno.EOPNOTSUPP, "not Linux")
-        nobody = bytes(4), 0
+        wildcard = bytes(4), 0
         for protocol, kind in ((TCP, socket.SOCK_STREAM), (UDP, socket.SOCK_DGRAM)):
             with socket.socket(socket.AF_INET, kind) as probe:
                 probe.bind(("127.0.0.1", 0))
                 own = endpoint(probe.getsockname())
                 if protocol == TCP:
                     probe.listen(1)
-                ends = (own, nobody) if protocol == TCP else (nobody, own)
+                ends = (own, wildcard) if protocol == TCP else (wildcard, own)
                 if self.find(protocol, *ends) is None:
                     raise OSError(errno.EOPNOTSUPP, "the kernel has no tcp_diag or udp_diag")
 
@@ -97,7 +96,7 @@ def is_loopback(host: str) -> bool:
     return host.startswith("127.") or host == "::1"
 
 
-class Guard:
+class PeerUidCheck:
     """Lets only the user of this process and root in, unless it ``is_open``.
 
     ``option`` is the command that opens it, for messages.
@@ -116,7 +115,7 @@ class Guard:
         self._owners = SocketOwners()
         self._is_checked = False
         self._reports = Reports()
-        self._refused: set[asyncio.Task[Any]] = set()
+        self._rejected: set[asyncio.Task[Any]] = set()
 
     def listen(
         self, host: str, port: int, what: str, *, knows_users: Callable[[], bool] = lambda: False
@@ -137,7 +136,7 @@ class Guard:
         except OSError:
             found.close()
             raise
-        if is_loopback(host) and self._can_tell():
+        if is_loopback(host) and self._is_supported():
             found.protect(self, what, knows_users)
         return found
 
@@ -153,7 +152,7 @@ class Guard:
         created.setblocking(False)
         return created
 
-    def for_all(self) -> Guard:
+    def for_all(self) -> PeerUidCheck:
         """Return the guard for servers that every user may connect to."""
         return FOR_ALL
 
@@ -162,13 +161,13 @@ class Guard:
     ) -> Senders | None:
         """The guard of a UDP socket at this address; None if everybody may send to it.
 
-        ``is_node`` tells the addresses of the cluster's nodes (``judge_sender``).
+        ``is_node`` tells the addresses of the cluster's nodes (``authorize_sender``).
         """
-        if not is_loopback(host) or not self._can_tell():
+        if not is_loopback(host) or not self._is_supported():
             return None
         return Senders(self, (host, port), what, is_node)
 
-    def _can_tell(self) -> bool:
+    def _is_supported(self) -> bool:
         """Whether to guard; says once if this system does not tell whose a socket is."""
         if not self.is_open and not self._is_checked:
             self._is_checked = True
@@ -185,27 +184,27 @@ class Guard:
 
     # -- decisions ---------------------------------------------------------------------------------
 
-    def judge(self, client: tuple[Any, ...], server: Endpoint) -> Verdict:
+    def authorize(self, client: tuple[Any, ...], server: Endpoint) -> Verdict:
         """Decide on an accepted connection."""
         near = endpoint(client)
         record = self._find(TCP, near, server)
-        return judge_connection(record, near, server, os.geteuid(), self._owners.tells_closed)
+        return authorize_connection(record, near, server, os.geteuid(), self._owners.reports_closed)
 
-    def judge_server(self, host: str, port: int) -> Verdict:
+    def authorize_server(self, host: str, port: int) -> Verdict:
         """Decide on a server at an address that is to be ours."""
-        if not is_loopback(host) or not self._can_tell():
+        if not is_loopback(host) or not self._is_supported():
             return Verdict(True)
         server = endpoint((host, port))
-        return judge_server(self._find(TCP, server, (bytes(len(server[0])), 0)), os.geteuid())
+        return authorize_server(self._find(TCP, server, (bytes(len(server[0])), 0)), os.geteuid())
 
-    def judge_source(self, source: Address, server: Endpoint, *, is_node: bool) -> Verdict:
+    def authorize_source(self, source: Address, server: Endpoint, *, is_node: bool) -> Verdict:
         """Decide on datagrams from an address."""
-        return judge_sender(
+        return authorize_sender(
             self._find(UDP, server, endpoint(source)),
             source[1],
             os.geteuid(),
             is_node=is_node,
-            tells_closed=self._owners.tells_closed,
+            reports_closed=self._owners.reports_closed,
         )
 
     def _find(self, protocol: int, first: Endpoint, second: Endpoint) -> SocketRecord | None:
@@ -231,25 +230,25 @@ class Guard:
             self.log.warning("%s%s", text, f" ({count} times)" if count > 1 else "")
         return text
 
-    def refuse(
+    def reject(
         self, connection: socket.socket, text: str, tls: ssl.SSLContext | None = None
     ) -> None:
         """Tell a client why, if its protocol can carry it, and close the connection."""
-        if len(self._refused) >= MAX_REFUSED:
+        if len(self._rejected) >= MAX_REJECTED:
             connection.close()
             return
         # Most processes never refuse anybody, and so do not need the code.
-        from podwire.emulator.host.sockets.core.refusal import Refusal
+        from podwire.emulator.host.sockets.core.rejection import Rejection
 
         task = asyncio.get_running_loop().create_task(
-            _explain(connection, Refusal(text), tls), name="guard.refuse"
+            _explain(connection, Rejection(text), tls), name="guard.refuse"
         )
-        self._refused.add(task)
-        task.add_done_callback(self._refused.discard)
+        self._rejected.add(task)
+        task.add_done_callback(self._rejected.discard)
 
 
 # For servers that ask for credentials themselves.
-FOR_ALL: Final = Guard(is_open=True)
+FOR_ALL: Final = PeerUidCheck(is_open=True)
 
 
 class GuardedSocket(socket.socket):
@@ -258,12 +257,12 @@ class GuardedSocket(socket.socket):
     ``tls`` is needed to tell them why, if the server speaks TLS.
     """
 
-    _guard: Guard | None = None
+    _guard: PeerUidCheck | None = None
     _what = ""
     tls: ssl.SSLContext | None = None
 
-    def protect(self, guard: Guard, what: str, knows_users: Callable[[], bool]) -> None:
-        """Begin to ask ``guard``; see ``Guard.listen``."""
+    def protect(self, guard: PeerUidCheck, what: str, knows_users: Callable[[], bool]) -> None:
+        """Begin to ask ``guard``; see ``PeerUidCheck.listen``."""
         self._guard, self._what, self._knows_users = guard, what, knows_users
         self._name = self.getsockname()
 
@@ -273,20 +272,20 @@ class GuardedSocket(socket.socket):
         guard = self._guard
         if guard is None or self._knows_users():
             return connection, address
-        verdict = guard.judge(address, endpoint(self._name))
+        verdict = guard.authorize(address, endpoint(self._name))
         if verdict.admitted:
             return connection, address
         host, port = self._name[:2]
         text = guard.report(f"{self._what} at {host}:{port}", verdict)
-        guard.refuse(connection, text, self.tls)
+        guard.reject(connection, text, self.tls)
         raise ConnectionAbortedError(errno.ECONNABORTED, text)
 
 
 class Senders:
-    """Whose datagrams a UDP socket takes; see ``Guard.senders``."""
+    """Whose datagrams a UDP socket takes; see ``PeerUidCheck.senders``."""
 
     def __init__(
-        self, guard: Guard, server: Address, what: str, is_node: Callable[[str], bool]
+        self, guard: PeerUidCheck, server: Address, what: str, is_node: Callable[[str], bool]
     ) -> None:
         self._guard = guard
         self._server = endpoint(server)
@@ -300,7 +299,7 @@ class Senders:
         now = time.monotonic()
         admitted = self._sources.find(source, now=now)
         if admitted is None:
-            verdict = self._guard.judge_source(
+            verdict = self._guard.authorize_source(
                 source, self._server, is_node=self._is_node(source[0])
             )
             admitted = verdict.admitted
@@ -311,13 +310,13 @@ class Senders:
         return admitted
 
 
-class _Refused(asyncio.Protocol):
+class _Rejected(asyncio.Protocol):
     """A connection that only gets the reason."""
 
-    def __init__(self, refusal: Refusal) -> None:
-        self._refusal = refusal
+    def __init__(self, rejection: Rejection) -> None:
+        self._rejection = rejection
         self._transport: asyncio.Transport | None = None
-        self._is_answered = False
+        self._has_responded = False
         self.ended = asyncio.get_running_loop().create_future()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -325,14 +324,14 @@ class _Refused(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         assert self._transport is not None
-        answer = self._refusal.receive(data)
-        self._transport.write(answer)
-        self._is_answered = self._is_answered or bool(answer)
-        if not self._refusal.is_done:
+        response = self._rejection.receive(data)
+        self._transport.write(response)
+        self._has_responded = self._has_responded or bool(response)
+        if not self._rejection.is_done:
             return
-        if not self._is_answered or not self._transport.can_write_eof():
+        if not self._has_responded or not self._transport.can_write_eof():
             self._transport.close()
-        elif answer:
+        elif response:
             # Go on reading: else closing could reset the connection before the answer arrives.
             self._transport.write_eof()
 
@@ -340,13 +339,15 @@ class _Refused(asyncio.Protocol):
         self.ended.set_result(None)
 
 
-async def _explain(connection: socket.socket, refusal: Refusal, tls: ssl.SSLContext | None) -> None:
+async def _explain(
+    connection: socket.socket, rejection: Rejection, tls: ssl.SSLContext | None
+) -> None:
     transport: asyncio.BaseTransport | None = None
     try:
-        async with asyncio.timeout(REFUSED_S):
+        async with asyncio.timeout(REJECTED_S):
             connection.setblocking(False)
             transport, protocol = await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: _Refused(refusal), connection, ssl=tls
+                lambda: _Rejected(rejection), connection, ssl=tls
             )
             await protocol.ended
     except OSError:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import Guard
+from podwire.emulator.host.sockets.guard import PeerUidCheck
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -24,13 +24,13 @@ UNIX_BACKLOG: Final = 4096
 
 
 def listen_tcp(
-    host: str, port: int, *, guard: Guard | None = None, what: str = "a server"
+    host: str, port: int, *, guard: PeerUidCheck | None = None, what: str = "a server"
 ) -> socket.socket:
     """Bind and listen, for a server that starts later; raises OSError for an address in use.
 
     Without ``guard`` a new one lets only this process's user and root in; for ``what`` see it.
     """
-    listener = (guard or Guard()).listen(host, port, what)
+    listener = (guard or PeerUidCheck()).listen(host, port, what)
     try:
         listener.listen(BACKLOG)
     except OSError:

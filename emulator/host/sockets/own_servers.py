@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import ssl as ssl_module
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.guard import Guard
+    from podwire.emulator.host.sockets.guard import PeerUidCheck
 
     P = TypeVar("P", bound=asyncio.BaseProtocol)
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class OwnServers:
     """The host's network, for clients that take one, such as ``EtcdClient``."""
 
-    def __init__(self, guard: Guard) -> None:
+    def __init__(self, guard: PeerUidCheck) -> None:
         self._guard = guard
 
     async def create_connection(
@@ -37,7 +37,7 @@ class OwnServers:
         """As of an event loop; OSError if the server is another user's."""
         loop = asyncio.get_running_loop()
         transport, protocol = await loop.create_connection(factory, host, port, ssl=ssl)
-        verdict = self._guard.judge_server(host, port)
+        verdict = self._guard.authorize_server(host, port)
         if not verdict.admitted:
             transport.abort()
             if verdict.uid is None:

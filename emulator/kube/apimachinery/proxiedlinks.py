@@ -59,7 +59,7 @@ class Behind(NamedTuple):
 
     path: str  # up to and with "/proxy"
     target: str  # the server's host and port
-    asked: str  # the Host of the request
+    request_host: str  # the Host of the request
 
     def link(self, link: str) -> str:
         """A link of the page, or where it redirects to."""
@@ -67,9 +67,11 @@ class Behind(NamedTuple):
             parts = urlsplit(link)
         except ValueError:
             return link
-        if parts.netloc not in ("", self.target, self.asked) or not parts.path.startswith("/"):
+        if parts.netloc not in ("", self.target, self.request_host) or not parts.path.startswith(
+            "/"
+        ):
             return link
-        if parts.netloc != self.asked:
+        if parts.netloc != self.request_host:
             parts = parts._replace(scheme="", netloc="")
         if not parts.path.startswith(self.path):
             slash = "/" if parts.path.endswith("/") else ""

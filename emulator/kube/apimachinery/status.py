@@ -120,10 +120,10 @@ def bad_request(message: str) -> StatusError:
     return StatusError(400, "BadRequest", message)
 
 
-def other_name(sent: str, asked: str) -> StatusError:
+def other_name(sent: str, requested: str) -> StatusError:
     """400 of a body whose name is not the path's."""
     return bad_request(
-        f"the name of the object ({sent}) does not match the name on the URL ({asked})"
+        f"the name of the object ({sent}) does not match the name on the URL ({requested})"
     )
 
 
@@ -182,12 +182,12 @@ def expired(message: str) -> StatusError:
     return StatusError(410, "Expired", message)
 
 
-def too_large_revision(asked: int, current: int) -> StatusError:
+def too_large_revision(requested: int, current: int) -> StatusError:
     """504 of a list at a revision this server has not reached."""
     return StatusError(
         504,
         "Timeout",
-        f"Too large resource version: {asked}, current: {current}",
+        f"Too large resource version: {requested}, current: {current}",
         {
             "causes": [
                 {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}

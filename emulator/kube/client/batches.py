@@ -45,7 +45,7 @@ class _Write(NamedTuple):
     path: str
     headers: Mapping[str, str]
     data: bytes
-    answer: asyncio.Future[RawResponse]
+    response: asyncio.Future[RawResponse]
 
 
 class BatchingClient(RestClient):
@@ -85,7 +85,7 @@ class BatchingClient(RestClient):
         self._writes.append(write)
         if self._sending is None:
             self._sending = loop.create_task(self._send_all(), name="client.batches")
-        return await write.answer
+        return await write.response
 
     async def _send_all(self) -> None:
         now = asyncio.get_running_loop().time
@@ -96,32 +96,32 @@ class BatchingClient(RestClient):
                     self._writes.popleft() for _ in range(min(len(self._writes), MAX_REQUESTS))
                 ]
                 # Whoever has given up must not be overtaken by what he no longer wants.
-                writes = [write for write in taken if not write.answer.done()]
+                writes = [write for write in taken if not write.response.done()]
                 began_s = now()
-                await self._answer(writes)
+                await self._send_batch(writes)
                 if (took_s := now() - began_s) > BUSY_S and len(self._writes) < MAX_REQUESTS:
                     await asyncio.sleep(min(REST_FACTOR * took_s, MAX_REST_S))
         finally:
             self._sending = None
             for write in (*writes, *self._writes):
-                write.answer.cancel()
+                write.response.cancel()
             self._writes.clear()
 
-    async def _answer(self, writes: Sequence[_Write]) -> None:
+    async def _send_batch(self, writes: Sequence[_Write]) -> None:
         """Give each its answer, or the error of the request."""
         try:
             answers = await self._together(writes) if len(writes) > 1 else None
             for number, (method, path, headers, data, waiting) in enumerate(writes):
                 if answers is None:
-                    answer = await super()._exchange(method, path, None, data, headers)
+                    response = await super()._exchange(method, path, None, data, headers)
                 else:
-                    answer = answers[number]
+                    response = answers[number]
                 if not waiting.done():
-                    waiting.set_result(answer)
+                    waiting.set_result(response)
         except Exception as error:  # it is raised where the writes are waited for
             for write in writes:
-                if not write.answer.done():
-                    write.answer.set_exception(error)
+                if not write.response.done():
+                    write.response.set_exception(error)
 
     async def _together(self, writes: Sequence[_Write]) -> list[RawResponse] | None:
         """The answers; None if the server has refused the batch as a whole, and done nothing."""
@@ -138,7 +138,7 @@ class BatchingClient(RestClient):
             return None
         try:
             pairs = zip(writes, msgpack.unpackb(whole.body), strict=True)
-            return [RawResponse(*answer) for _, answer in pairs]
+            return [RawResponse(*response) for _, response in pairs]
         except (ValueError, TypeError) as error:
             text = f"API server {self.config.server}: invalid batch response: {error}"
             raise ApiUnreachableError(text, sent=True) from None

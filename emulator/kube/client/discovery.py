@@ -77,13 +77,15 @@ def deletable(served: Iterable[ServedResource]) -> list[Resource]:
 
 
 async def _get(client: RestClient, path: str, accept: str = _PLAIN) -> dict[str, Any]:
-    answer = await client.raw("GET", path, headers={"Accept": accept})
+    response = await client.raw("GET", path, headers={"Accept": accept})
     try:
-        document = json.loads(answer.body)
+        document = json.loads(response.body)
     except ValueError:
         document = None
-    if answer.status != 200 or not isinstance(document, dict):
-        raise ApiError(answer.status, "Discovery", f"discovery at {path} failed: {answer.status}")
+    if response.status != 200 or not isinstance(document, dict):
+        raise ApiError(
+            response.status, "Discovery", f"discovery at {path} failed: {response.status}"
+        )
     return document
 
 

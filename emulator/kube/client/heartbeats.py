@@ -38,20 +38,20 @@ class _Connection(asyncio.Protocol):
 
     def __init__(self) -> None:
         self._expected = b""
-        self._answer: asyncio.Future[bool] | None = None
+        self._response: asyncio.Future[bool] | None = None
 
-    async def ask(self, request: bytes, expected: bytes) -> bool:
+    async def exchange(self, request: bytes, expected: bytes) -> bool:
         """Whether exactly this answer came; else the connection is closed."""
         loop = asyncio.get_running_loop()
-        answer: asyncio.Future[bool] = loop.create_future()
-        self._answer, self._expected = answer, expected
+        response: asyncio.Future[bool] = loop.create_future()
+        self._response, self._expected = response, expected
         timer = loop.call_later(WAIT_S, self.close)
         try:
             self.transport.write(request)
-            return await answer
+            return await response
         finally:
             timer.cancel()
-            if answer.cancelled():
+            if response.cancelled():
                 self.close()
 
     def data_received(self, data: bytes) -> None:
@@ -69,9 +69,9 @@ class _Connection(asyncio.Protocol):
         self.transport.abort()
         self._give(False)
 
-    def _give(self, answer: bool) -> None:
-        if self._answer is not None and not self._answer.done():
-            self._answer.set_result(answer)
+    def _give(self, response: bool) -> None:
+        if self._response is not None and not self._response.done():
+            self._response.set_result(response)
 
 
 class KubeletClient(BatchingClient):
@@ -97,7 +97,7 @@ class KubeletClient(BatchingClient):
         kept = self._kept
         if kept is None or kept.transport.is_closing():
             kept = await self._connect(node)
-        if kept is None or not await kept.ask(dump_json(patch) + b"\n", DONE):
+        if kept is None or not await kept.exchange(dump_json(patch) + b"\n", DONE):
             self._usual = USUAL_AFTER_FAILURE
             return False
         if self._notices is not None:
@@ -121,4 +121,4 @@ class KubeletClient(BatchingClient):
         headers = {"Host": url.raw_authority, "Connection": "Upgrade", "Upgrade": PROTOCOL}
         lines = "".join(f"{k}: {v}\r\n" for k, v in (headers | self._usual_headers()).items())
         request = f"GET {url.raw_path} HTTP/1.1\r\n{lines}\r\n".encode()
-        return kept if await kept.ask(request, UPGRADED) else None
+        return kept if await kept.exchange(request, UPGRADED) else None

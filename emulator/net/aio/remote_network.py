@@ -40,7 +40,7 @@ class _Link(asyncio.Protocol):
     """The connection that stands for one socket: an answer, then frames for its ``socket``."""
 
     def __init__(self) -> None:
-        self.answer: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
+        self.response: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
         self.transport: asyncio.Transport
         self._socket: _Socket | None = None
         self._reader = FrameReader()
@@ -78,14 +78,14 @@ class _Link(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._frames.extend(self._reader.feed(data))
-        if self._frames and not self.answer.done():
-            self.answer.set_result(self._frames.popleft().value())
+        if self._frames and not self.response.done():
+            self.response.set_result(self._frames.popleft().value())
         self._deliver()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_lost = True
-        if not self.answer.done():
-            self.answer.set_exception(ConnectionResetError(104, "the pod terminated"))
+        if not self.response.done():
+            self.response.set_exception(ConnectionResetError(104, "the pod terminated"))
         self._deliver()
 
     def pause_writing(self) -> None:
@@ -119,11 +119,13 @@ class RemoteTransport(_Socket, asyncio.Transport):
     # Lets loop.start_tls() run TLS over it.
     _start_tls_compatible = True
 
-    def __init__(self, link: _Link, protocol: asyncio.BaseProtocol, answer: dict[str, Any]) -> None:
+    def __init__(
+        self, link: _Link, protocol: asyncio.BaseProtocol, response: dict[str, Any]
+    ) -> None:
         super().__init__(
             {
-                "peername": tuple(answer["peer"]),
-                "sockname": tuple(answer["local"]),
+                "peername": tuple(response["peer"]),
+                "sockname": tuple(response["local"]),
                 "socket": None,
                 "sslcontext": None,
             }
@@ -261,9 +263,9 @@ class RemoteDatagramTransport(_Socket, asyncio.DatagramTransport):
     """A UDP socket of a pod as asyncio's DatagramTransport."""
 
     def __init__(
-        self, link: _Link, protocol: asyncio.DatagramProtocol, answer: dict[str, Any]
+        self, link: _Link, protocol: asyncio.DatagramProtocol, response: dict[str, Any]
     ) -> None:
-        names = {"sockname": answer["local"], "peername": answer["peer"]}
+        names = {"sockname": response["local"], "peername": response["peer"]}
         super().__init__({name: tuple(value) for name, value in names.items() if value})
         self._link = link
         self._protocol = protocol
@@ -332,8 +334,8 @@ class RemoteServer(_Socket, asyncio.AbstractServer):
     async def _take(self, number: int) -> None:
         # The peer may have gone meanwhile.
         with contextlib.suppress(OSError, PodwireError):
-            link, answer = await self._network.request(accept=number)
-            RemoteTransport(link, self._factory(), answer)
+            link, response = await self._network.request(accept=number)
+            RemoteTransport(link, self._factory(), response)
 
     def link_lost(self) -> None:
         """See ``_Link``."""
@@ -386,9 +388,9 @@ class RemoteNetwork(AsyncioNetwork):
             except (PodwireError, ConnectionResetError):
                 self._path = ""  # it may run elsewhere now
         path = await self._find()
-        answered = await self._request(path, request)
+        result = await self._request(path, request)
         self._path = path
-        return answered
+        return result
 
     async def _request(self, path: str, request: dict[str, Any]) -> tuple[_Link, dict[str, Any]]:
         try:
@@ -399,23 +401,23 @@ class RemoteNetwork(AsyncioNetwork):
             ) from error
         try:
             transport.write(request_frame(NodeUpgrade.USE_SOCKET, {"pod": self._pod, **request}))
-            answer = await link.answer
-            if "gai" in answer:
-                raise socket.gaierror(answer["gai"], answer["text"])
-            if answer.get("errno"):
-                raise OSError(answer["errno"], answer["text"])
-            if "errno" in answer:
-                raise PodwireError(answer["text"])
+            response = await link.response
+            if "gai" in response:
+                raise socket.gaierror(response["gai"], response["text"])
+            if response.get("errno"):
+                raise OSError(response["errno"], response["text"])
+            if "errno" in response:
+                raise PodwireError(response["text"])
         except BaseException:
             transport.abort()
             raise
-        return link, answer
+        return link, response
 
     async def getaddrinfo(self, host: str) -> list[str]:
         """The addresses of a name; socket.gaierror if it has none."""
-        link, answer = await self.request(resolve=host)
+        link, response = await self.request(resolve=host)
         link.transport.close()
-        found: list[str] = answer["addresses"]
+        found: list[str] = response["addresses"]
         return found
 
     async def create_connection(
@@ -429,11 +431,11 @@ class RemoteNetwork(AsyncioNetwork):
         server_hostname: str | None = None,
     ) -> tuple[asyncio.Transport, P]:
         """As loop.create_connection, from inside the pod."""
-        link, answer = await self.request(connect=[host, port], local=local_addr)
+        link, response = await self.request(connect=[host, port], local=local_addr)
         protocol = factory()
         if ssl is None:
-            return RemoteTransport(link, protocol, answer), protocol
-        transport = RemoteTransport(link, asyncio.Protocol(), answer)
+            return RemoteTransport(link, protocol, response), protocol
+        transport = RemoteTransport(link, asyncio.Protocol(), response)
         return await start_tls(transport, protocol, ssl, server_hostname or host)
 
     async def create_server(
@@ -445,8 +447,8 @@ class RemoteNetwork(AsyncioNetwork):
         backlog: int = 100,
     ) -> RemoteServer:
         """As loop.create_server, in the pod."""
-        link, answer = await self.request(listen=[host or "0.0.0.0", port], backlog=backlog)
-        return RemoteServer(self, link, factory, tuple(answer["local"]))
+        link, response = await self.request(listen=[host or "0.0.0.0", port], backlog=backlog)
+        return RemoteServer(self, link, factory, tuple(response["local"]))
 
     async def create_datagram_endpoint(
         self,
@@ -455,6 +457,6 @@ class RemoteNetwork(AsyncioNetwork):
         remote_addr: Address | None = None,
     ) -> tuple[RemoteDatagramTransport, D]:
         """As loop.create_datagram_endpoint, in the pod."""
-        link, answer = await self.request(bind=local_addr, remote=remote_addr)
+        link, response = await self.request(bind=local_addr, remote=remote_addr)
         protocol = factory()
-        return RemoteDatagramTransport(link, protocol, answer), protocol
+        return RemoteDatagramTransport(link, protocol, response), protocol

@@ -82,15 +82,15 @@ class SocketServer:
                 case {"bind": bound, "remote": remote}:
                     await _datagrams(network, _address(bound), _address(remote), reader, writer)
                 case {"resolve": str(name)}:
-                    _answer(writer, addresses=await network.getaddrinfo(name))
+                    _respond(writer, addresses=await network.getaddrinfo(name))
                 case _:
                     raise PeerError(f"invalid socket request: {request!r:.200}")
         except socket.gaierror as error:
-            _answer(writer, gai=error.errno, text=error.strerror or "")
+            _respond(writer, gai=error.errno, text=error.strerror or "")
         except OSError as error:
-            _answer(writer, errno=error.errno or 0, text=error.strerror or str(error))
+            _respond(writer, errno=error.errno or 0, text=error.strerror or str(error))
         except PodwireError as error:
-            _answer(writer, errno=0, text=str(error))
+            _respond(writer, errno=0, text=str(error))
 
     async def _connect(
         self,
@@ -141,7 +141,7 @@ class SocketServer:
 
         server = await network.start_server(accepted, host, port, backlog=backlog)
         try:
-            _answer(writer, local=server.address)
+            _respond(writer, local=server.address)
             await read_frame(reader)
         finally:
             server.close()
@@ -158,7 +158,7 @@ def _address(value: object) -> tuple[str, int] | None:
     raise PeerError(f"invalid address and port: {value!r:.100}")
 
 
-def _answer(writer: asyncio.StreamWriter, **fields: Any) -> None:
+def _respond(writer: asyncio.StreamWriter, **fields: Any) -> None:
     writer.write(frame(Kind.HEAD, fields))
 
 
@@ -190,7 +190,7 @@ async def _join(
 ) -> None:
     """Carry the bytes of an emulated connection until the program closes it or it fails."""
     peer, local = _ends(pod_writer)
-    _answer(writer, peer=peer, local=local)
+    _respond(writer, peer=peer, local=local)
     back = asyncio.create_task(_carry_back(pod_reader, writer), name="sockets.back")
     try:
         await _carry_out(reader, pod_writer)
@@ -254,7 +254,7 @@ async def _datagrams(
 ) -> None:
     transport, _ = await network.create_datagram_endpoint(lambda: _Datagrams(writer), bound, remote)
     try:
-        _answer(
+        _respond(
             writer,
             peer=transport.get_extra_info("peername"),
             local=transport.get_extra_info("sockname"),

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
 
 @contextlib.asynccontextmanager
-async def taken_over(request: web.BaseRequest, answer: bytes) -> AsyncGenerator[Stream]:
-    """Send ``answer``, the head of a response 101, and give the connection's bytes from there on.
+async def taken_over(request: web.BaseRequest, response: bytes) -> AsyncGenerator[Stream]:
+    """Send ``response``, the head of a response 101, and give the connection's bytes from there on.
 
     The connection ends with the block, and so does the request: asyncio.CancelledError is raised,
     by which aiohttp forgets it.  ConnectionResetError if the client has gone away before.
@@ -27,7 +27,7 @@ async def taken_over(request: web.BaseRequest, answer: bytes) -> AsyncGenerator[
     http, loop = transport.get_protocol(), asyncio.get_running_loop()
     reader = asyncio.StreamReader(loop=loop)
     protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
-    transport.write(answer)
+    transport.write(response)
     transport.set_protocol(protocol)
     protocol.connection_made(transport)
     with contextlib.suppress(RuntimeError):

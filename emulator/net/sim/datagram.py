@@ -59,7 +59,7 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         def deliver(there: SimHost) -> None:
             socket = self._fabric.datagram_at(destination)
             if socket is None or socket.host is not there:
-                self._refuse(there)
+                self._send_unreachable(there)
             else:
                 socket.receive(payload, source)
 
@@ -70,17 +70,17 @@ class SimDatagramTransport(asyncio.DatagramTransport):
         if not self._closing and self._peer in (None, source):
             self._protocol.datagram_received(payload, source)
 
-    def _refuse(self, there: SimHost) -> None:
+    def _send_unreachable(self, there: SimHost) -> None:
         """Return a port unreachable; only connected sockets get it, as on Linux."""
         if self._peer is None:
             return
         refused = ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
 
-        def tell(_: SimHost) -> None:
+        def report(_: SimHost) -> None:
             if not self._closing:
                 self._protocol.error_received(refused)
 
-        self._fabric.send(there, self.host.address, 0, "icmp", tell)
+        self._fabric.send(there, self.host.address, 0, "icmp", report)
 
     def is_closing(self) -> bool:
         return self._closing

@@ -159,7 +159,7 @@ class Fabric:
         is_up = source.is_up and destination.is_up
         return is_up and all(each.loss < 100 for each in self._impairments(source, destination))
 
-    def cut(self, host: SimHost) -> None:
+    def disconnect(self, host: SimHost) -> None:
         """Power a machine off: its sockets are gone, and its peers get no packet."""
         self.trace.record("down", host.name)
         self._unbind(host)

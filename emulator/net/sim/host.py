@@ -61,7 +61,7 @@ class SimHost:
         """Disconnect the host and cancel its tasks, without waiting for them."""
         if self.is_up:
             self.is_up = False
-            self._fabric.cut(self)
+            self._fabric.disconnect(self)
             self._cancel_tasks()
 
     async def until_stopped(self) -> None:

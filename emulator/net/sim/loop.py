@@ -96,11 +96,11 @@ class SimTask(asyncio.Task[T]):
         return self._number
 
 
-def _refused(what: str) -> Any:
-    def refuse(*_: object, **__: object) -> NoReturn:
+def _unsupported(what: str) -> Any:
+    def reject(*_: object, **__: object) -> NoReturn:
         raise NotSimulatedError(f"{what} is not available in virtual time")
 
-    return refuse
+    return reject
 
 
 class SimLoop(asyncio.SelectorEventLoop):
@@ -262,20 +262,20 @@ class SimLoop(asyncio.SelectorEventLoop):
 
     # What the real machine would have to do
 
-    run_in_executor: Any = _refused("run_in_executor (a thread)")
-    add_writer: Any = _refused("add_writer (a real file descriptor)")
-    add_signal_handler: Any = _refused("add_signal_handler (a real signal)")
-    subprocess_exec: Any = _refused("subprocess_exec (a process)")
-    subprocess_shell: Any = _refused("subprocess_shell (a process)")
-    connect_read_pipe: Any = _refused("connect_read_pipe (a pipe)")
-    connect_write_pipe: Any = _refused("connect_write_pipe (a pipe)")
-    sock_connect: Any = _refused("sock_connect (a real socket)")
-    sock_accept: Any = _refused("sock_accept (a real socket)")
-    sock_recv: Any = _refused("sock_recv (a real socket)")
-    sock_recv_into: Any = _refused("sock_recv_into (a real socket)")
-    sock_recvfrom: Any = _refused("sock_recvfrom (a real socket)")
-    sock_sendall: Any = _refused("sock_sendall (a real socket)")
-    sock_sendto: Any = _refused("sock_sendto (a real socket)")
+    run_in_executor: Any = _unsupported("run_in_executor (a thread)")
+    add_writer: Any = _unsupported("add_writer (a real file descriptor)")
+    add_signal_handler: Any = _unsupported("add_signal_handler (a real signal)")
+    subprocess_exec: Any = _unsupported("subprocess_exec (a process)")
+    subprocess_shell: Any = _unsupported("subprocess_shell (a process)")
+    connect_read_pipe: Any = _unsupported("connect_read_pipe (a pipe)")
+    connect_write_pipe: Any = _unsupported("connect_write_pipe (a pipe)")
+    sock_connect: Any = _unsupported("sock_connect (a real socket)")
+    sock_accept: Any = _unsupported("sock_accept (a real socket)")
+    sock_recv: Any = _unsupported("sock_recv (a real socket)")
+    sock_recv_into: Any = _unsupported("sock_recv_into (a real socket)")
+    sock_recvfrom: Any = _unsupported("sock_recvfrom (a real socket)")
+    sock_sendall: Any = _unsupported("sock_sendall (a real socket)")
+    sock_sendto: Any = _unsupported("sock_sendto (a real socket)")
 
 
 def _make_task(

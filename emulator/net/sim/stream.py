@@ -210,8 +210,8 @@ class SimStreamTransport(asyncio.Transport):
         segments = -(-size // SEGMENT_BYTES)
         sent = self._fabric.sent
         sent[self.host.name].add(size + segments * TCP_HEADERS, segments)
-        answers = -(-segments // 2)
-        sent[self._peer.host.name].add(answers * TCP_HEADERS, answers)
+        acks = -(-segments // 2)
+        sent[self._peer.host.name].add(acks * TCP_HEADERS, acks)
 
     def _hold(self) -> None:
         now = self._fabric.loop.time()

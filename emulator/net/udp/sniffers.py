@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 PACKET_SOCKETS: Final = "/proc/net/packet"
 # A check takes about 30 µs, a fifth of the time for a GSO packet.
-LOOK_EVERY_S: Final = 0.01
+POLL_INTERVAL_S: Final = 0.01
 # ETH_P_ALL and ETH_P_IP; any device and lo.
 _PROTOCOLS: Final = (b"0003", b"0800")
 _DEVICES: Final = (b"0", b"1")
@@ -33,7 +33,7 @@ class Sniffers:
     def are_there(self) -> bool:
         """Return False if the system does not report captures."""
         if (now := self._clock()) >= self._good_until:
-            self._good_until = now + LOOK_EVERY_S
+            self._good_until = now + POLL_INTERVAL_S
             try:
                 with open(self._path, "rb", buffering=0) as file:
                     self._are_there = sees_loopback(file.read())

@@ -26,7 +26,7 @@ from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.guard import Guard, Senders
+    from podwire.emulator.host.sockets.guard import PeerUidCheck, Senders
     from podwire.emulator.net.aio.kernel_driver import TimedKernel
     from podwire.emulator.net.link import Address, LinkDevice
     from podwire.emulator.net.stack.devices.underlay import Egress
@@ -65,7 +65,7 @@ class UnderlayDriver(PeerTable):
         offload: bool = True,
         shared_host: bool = False,
         on_unknown_source: Callable[[Address, bytes], None] | None = None,
-        guard: Guard | None = None,
+        guard: PeerUidCheck | None = None,
         is_node: Callable[[str], bool] = lambda host: False,
         is_local_peer: Callable[[str], bool] | None = None,
     ) -> None:
@@ -89,12 +89,12 @@ class UnderlayDriver(PeerTable):
         self._guard = guard
         self._is_node = is_node
         self._vxlan_senders: Senders | None = None
-        self._carrier_senders: Senders | None = None
+        self._raw_ip_senders: Senders | None = None
         # Keeps other users away from the ports of ``sources``, if that is possible.
         self._held: HeldPorts | None = None
         self._held_ports = range(0)
         self._vxlan: UnderlaySocket | None = None
-        self._carrier: UnderlaySocket | None = None
+        self._raw_ip: UnderlaySocket | None = None
         self._sources: list[UnderlaySocket] = []
         self._by_port: dict[int, UnderlaySocket] = {}
         self._sockets: list[UnderlaySocket] = []
@@ -104,7 +104,7 @@ class UnderlayDriver(PeerTable):
         """Bind the sockets and start running the kernel; OSError if a port is taken."""
         try:
             self._vxlan = self._open(self._ports[0])
-            self._carrier = self._open(self._ports[1])
+            self._raw_ip = self._open(self._ports[1])
             self._sources = [self._vxlan] if self._shared else self._open_sources()
         except OSError:
             await self.close()
@@ -112,10 +112,10 @@ class UnderlayDriver(PeerTable):
         if self._guard is not None:
             watch = functools.partial(self._guard.senders, self._host, is_node=self._is_node)
             self._vxlan_senders = watch(port=self.vxlan_port, what="the VXLAN port")
-            self._carrier_senders = watch(port=self.carrier_port, what="the raw IP tunnel port")
+            self._raw_ip_senders = watch(port=self.carrier_port, what="the raw IP tunnel port")
         self._by_port = {sock.address[1]: sock for sock in self._sources}
         self._loop.add_reader(self._vxlan.fileno(), self._read_vxlan, self._vxlan)
-        self._loop.add_reader(self._carrier.fileno(), self._read_carrier, self._carrier)
+        self._loop.add_reader(self._raw_ip.fileno(), self._read_raw_ip, self._raw_ip)
         self._device.send_now = self._send_now
         if self._is_local_peer is not None and self._offload:
             self._device.takes_gso = self._takes_gso
@@ -162,7 +162,7 @@ class UnderlayDriver(PeerTable):
         self._sockets.clear()
         self._by_port.clear()
         self._sources.clear()
-        self._vxlan = self._carrier = None
+        self._vxlan = self._raw_ip = None
 
     # -- ports and counters ---------------------------------------------------------------------
 
@@ -175,8 +175,8 @@ class UnderlayDriver(PeerTable):
     @property
     def carrier_port(self) -> int:
         """The raw IP tunnel port."""
-        assert self._carrier is not None, "start() first"
-        return self._carrier.address[1]
+        assert self._raw_ip is not None, "start() first"
+        return self._raw_ip.address[1]
 
     @property
     def source_ports(self) -> tuple[int, int]:
@@ -200,7 +200,7 @@ class UnderlayDriver(PeerTable):
             next((sock.last_error for sock in self._sockets if sock.last_error), ""),
             sum(
                 senders.refused
-                for senders in (self._vxlan_senders, self._carrier_senders)
+                for senders in (self._vxlan_senders, self._raw_ip_senders)
                 if senders is not None
             ),
         )
@@ -241,7 +241,7 @@ class UnderlayDriver(PeerTable):
 
     def _send_now(self, item: Egress | GsoPacket) -> bool:
         now = self._loop.time()
-        if now < self._idle_at or self._carrier is None:
+        if now < self._idle_at or self._raw_ip is None:
             return False
         self._idle_at = now + IDLE_S
         self._send_to_peer(item)
@@ -254,9 +254,9 @@ class UnderlayDriver(PeerTable):
         elif item.kind == "vxlan":
             sock = self._by_port.get(item.src_port) or self._sources[0]
             self._send(sock, peer.vxlan, item)
-        elif self._carrier is not None:
+        elif self._raw_ip is not None:
             # Other users can bind the raw IP tunnel port elsewhere, so peers do not trust it.
-            sock = self._carrier if self._held is None else self._sources[0]
+            sock = self._raw_ip if self._held is None else self._sources[0]
             self._send(sock, peer.carrier, item)
 
     def _send(self, sock: UnderlaySocket, to: Address, item: Egress | GsoPacket) -> None:
@@ -276,12 +276,12 @@ class UnderlayDriver(PeerTable):
     def _read_vxlan(self, sock: UnderlaySocket) -> None:
         origins, receive = self._origins, self._device.receive_vxlan
         senders, own_ports = self._vxlan_senders, self._held_ports
-        room = MAX_BYTES_PER_TURN
+        budget = MAX_BYTES_PER_TURN
         for _ in range(MAX_RECEIVES_PER_TURN):
-            batch = sock.receive() if room > 0 else None
+            batch = sock.receive() if budget > 0 else None
             if batch is None:
                 break
-            room -= len(batch.payload)
+            budget -= len(batch.payload)
             source = batch.source
             # Whoever has one of these ports has our user.
             if senders and source[1] not in own_ports and not senders.admits(source):
@@ -295,15 +295,15 @@ class UnderlayDriver(PeerTable):
                 receive(ip, source[1], batch.payload, batch.segment_size)
         self._driver.wake()
 
-    def _read_carrier(self, sock: UnderlaySocket) -> None:
+    def _read_raw_ip(self, sock: UnderlaySocket) -> None:
         origins, receive = self._origins, self._device.receive_carrier
-        senders, own_ports = self._carrier_senders, self._held_ports
-        room = MAX_BYTES_PER_TURN
+        senders, own_ports = self._raw_ip_senders, self._held_ports
+        budget = MAX_BYTES_PER_TURN
         for _ in range(MAX_RECEIVES_PER_TURN):
-            batch = sock.receive() if room > 0 else None
+            batch = sock.receive() if budget > 0 else None
             if batch is None:
                 break
-            room -= len(batch.payload)
+            budget -= len(batch.payload)
             source = batch.source
             if senders and source[1] not in own_ports and not senders.admits(source):
                 continue

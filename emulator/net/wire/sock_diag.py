@@ -31,10 +31,10 @@ _ALL_STATES: Final = 0xFFFFFFFF
 _ENOENT: Final = 2
 _MAPPED: Final = bytes(10) + b"\xff\xff"
 # Offsets in an answer: of inet_diag_msg, and in it of idiag_uid.
-_ANSWER_AT: Final = _HEADER.size
-_ID_AT: Final = _ANSWER_AT + 4
-_OWNER_AT: Final = _ANSWER_AT + 64
-_ANSWER_SIZE: Final = _OWNER_AT + _OWNER.size
+_REPLY_AT: Final = _HEADER.size
+_ID_AT: Final = _REPLY_AT + 4
+_OWNER_AT: Final = _REPLY_AT + 64
+_REPLY_SIZE: Final = _OWNER_AT + _OWNER.size
 
 Endpoint = tuple[bytes, int]
 
@@ -69,19 +69,19 @@ def emit_query(protocol: int, first: Endpoint, second: Endpoint) -> bytes:
     return _HEADER.pack(size, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST, 0, 0) + body
 
 
-def parse_answer(data: bytes) -> SocketRecord | None:
+def parse_reply(data: bytes) -> SocketRecord | None:
     """None: there is no such socket.  Raises WireError if Linux cannot tell."""
-    if len(data) < _ANSWER_AT + _ERROR.size:
+    if len(data) < _REPLY_AT + _ERROR.size:
         raise WireError("truncated sock_diag response")
     kind = _HEADER.unpack_from(data)[1]
     if kind == _NLMSG_ERROR:
-        error = -_ERROR.unpack_from(data, _ANSWER_AT)[0]
+        error = -_ERROR.unpack_from(data, _REPLY_AT)[0]
         if error == _ENOENT:
             return None
         raise WireError(f"sock_diag returned error {error}")
-    if kind != _SOCK_DIAG_BY_FAMILY or len(data) < _ANSWER_SIZE:
+    if kind != _SOCK_DIAG_BY_FAMILY or len(data) < _REPLY_SIZE:
         raise WireError(f"sock_diag returned {len(data)} bytes of type {kind}")
-    family, state = data[_ANSWER_AT], data[_ANSWER_AT + 1]
+    family, state = data[_REPLY_AT], data[_REPLY_AT + 1]
     local_port, remote_port, local, remote = _ID.unpack_from(data, _ID_AT)
     uid, inode = _OWNER.unpack_from(data, _OWNER_AT)
     return SocketRecord(

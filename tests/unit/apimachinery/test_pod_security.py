@@ -6,7 +6,12 @@ from typing import Any
 
 import pytest
 
-from podwire.emulator.kube.apimachinery.policy.podsecurity import Limit, findings, limits_of, told
+from podwire.emulator.kube.apimachinery.policy.podsecurity import (
+    Limit,
+    describe,
+    findings,
+    limits_of,
+)
 
 GOOD: dict[str, Any] = {
     "allowPrivilegeEscalation": False,
@@ -18,7 +23,7 @@ GOOD: dict[str, Any] = {
 
 def judge(level: str, context: dict[str, Any] | None = None, minor: int = 99, **spec: Any) -> str:
     container = {"name": "nginx", "image": "nginx", "securityContext": context or {}}
-    return told(findings(Limit(level, minor), {}, {"containers": [container], **spec}))
+    return describe(findings(Limit(level, minor), {}, {"containers": [container], **spec}))
 
 
 def test_the_four_of_every_tutorial() -> None:

@@ -86,9 +86,9 @@ def test_only_approved_requests_of_own_signers_are_signed() -> None:
 
 def test_a_kubelet_is_approved_that_asks_for_itself() -> None:
     own = request(KUBELET_CLIENT, "client auth", *HANDSHAKE, username="system:node:n1")
-    assert core.asks_for_itself(own, NODE)
-    assert not core.asks_for_itself(own, NODE._replace(common_name="system:node:n2"))
-    assert not core.asks_for_itself(decided(own, "Denied"), NODE)
+    assert core.is_self_request(own, NODE)
+    assert not core.is_self_request(own, NODE._replace(common_name="system:node:n2"))
+    assert not core.is_self_request(decided(own, "Denied"), NODE)
 
 
 def test_old_requests_go() -> None:

@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from podwire.emulator.host.linux.twins import Twins
+    from podwire.emulator.host.linux.twins import HostNamespaces
 
 
 def containers(folder: Path) -> RealContainers:
-    def twins() -> Twins:
+    def host_namespaces() -> HostNamespaces:
         raise AssertionError("no program is started")
 
     log = logging.getLogger("kubelet")
-    return RealContainers(ImageStore(folder / "images"), twins, folder / "own", (), log)
+    return RealContainers(ImageStore(folder / "images"), host_namespaces, folder / "own", (), log)
 
 
 async def test_a_node_goes_on_while_many_files_are_deleted(

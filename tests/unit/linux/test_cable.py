@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.host.linux.cable import Cable
+from podwire.emulator.host.linux.cable import HostLink
 from podwire.emulator.host.linux.core.frames import HEADER, PLAIN, START, ethernet_header
 from podwire.emulator.host.linux.core.interface import interface_of
 from podwire.emulator.net.addr import Prefix, parse_ip
@@ -41,7 +41,7 @@ class Wire:
         near, self.real = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.real.setblocking(False)
         self.ended = 0
-        self.cable = Cable(near.detach(), self.pod, MAC, loop, self._end)
+        self.cable = HostLink(near.detach(), self.pod, MAC, loop, self._end)
 
     def _end(self) -> None:
         self.ended += 1

@@ -10,6 +10,7 @@ from podwire.emulator.host.linux.core.system_calls import (
     ALLOW,
     ARCH,
     AUDIT_ARCHES,
+    DENIED,
     ERROR,
     FIRST_ARGUMENT,
     IF_AT_LEAST,
@@ -18,7 +19,6 @@ from podwire.emulator.host.linux.core.system_calls import (
     LOAD,
     NUMBER,
     PRETENDED,
-    REFUSED,
     RETURN,
     X32,
     filter_of,
@@ -92,7 +92,7 @@ def answer(
 
 @pytest.mark.parametrize(("column", "machine"), list(enumerate(AUDIT_ARCHES)))
 def test_system_calls_are_filtered(column: int, machine: str) -> None:
-    for numbers in REFUSED.values():
+    for numbers in DENIED.values():
         assert not numbers[column] or answer(machine, numbers[column]) == ERROR | 1
     for numbers in PRETENDED.values():
         assert not numbers[column] or answer(machine, numbers[column]) == ERROR

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.host.linux.processor_groups import REST, ProcessorGroups, delegated_group
+from podwire.emulator.host.linux.processor_groups import REST, CpuCgroups, delegated_group
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -44,14 +44,14 @@ def test_a_delegated_group_is_found(group: Path, tmp_path: Path) -> None:
 
 
 def test_a_container_gets_a_quota_in_a_group_of_its_own(group: Path) -> None:
-    groups = ProcessorGroups(group, "node-0")
+    groups = CpuCgroups(group, "node-0")
     made = groups.make("web", 0.25)
     assert (made / "cpu.max").read_text() == "25000 100000"
     assert (group / "cgroup.subtree_control").read_text() == "+cpu"
     # Its processes moved, one after the other.
     assert (group / REST / "cgroup.procs").read_text() == "2"
     (made / "cpu.max").unlink()  # Linux removes it with the group
-    ProcessorGroups(group, "node-1")
+    CpuCgroups(group, "node-1")
     assert made.exists()
-    ProcessorGroups(group, "node-0")
+    CpuCgroups(group, "node-0")
     assert not made.exists()

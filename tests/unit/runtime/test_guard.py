@@ -18,11 +18,11 @@ from podwire.emulator.host.sockets.core.guard import (
     ROOT,
     Reports,
     Sources,
-    judge_connection,
-    judge_sender,
+    authorize_connection,
+    authorize_sender,
 )
 from podwire.emulator.host.sockets.core.refusal import MAX_REQUEST, Refusal
-from podwire.emulator.host.sockets.guard import Guard, endpoint
+from podwire.emulator.host.sockets.guard import PeerUidCheck, endpoint
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.own_servers import OwnServers
 from podwire.emulator.net.wire.sock_diag import ESTABLISHED, LISTEN, SocketRecord
@@ -39,7 +39,7 @@ def record(uid: int, inode: int = 7, state: int = ESTABLISHED) -> SocketRecord:
 
 
 @pytest.mark.parametrize(
-    ("found", "tells_closed", "verdict"),
+    ("found", "reports_closed", "verdict"),
     [
         (record(ALICE), True, (True, ALICE)),
         (record(ROOT), True, (True, ROOT)),
@@ -56,8 +56,8 @@ def record(uid: int, inode: int = 7, state: int = ESTABLISHED) -> SocketRecord:
         (record(ROOT)._replace(local=SERVER), True, (False, None)),
     ],
 )
-def test_connections_of_the_owner_and_root_are_let_in(found, tells_closed, verdict) -> None:
-    assert judge_connection(found, CLIENT, SERVER, ALICE, tells_closed)[:2] == verdict
+def test_connections_of_the_owner_and_root_are_let_in(found, reports_closed, verdict) -> None:
+    assert authorize_connection(found, CLIENT, SERVER, ALICE, reports_closed)[:2] == verdict
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_connections_of_the_owner_and_root_are_let_in(found, tells_closed, verdi
 )
 def test_datagrams_are_taken_by_their_sockets_user(uid, port, is_node, admitted) -> None:
     found = None if uid is None else record(uid)
-    verdict = judge_sender(found, port, ALICE, is_node=is_node, tells_closed=True)
+    verdict = authorize_sender(found, port, ALICE, is_node=is_node, reports_closed=True)
     assert verdict.admitted is admitted
 
 
@@ -170,7 +170,7 @@ def test_others_are_told_nothing(data: bytes) -> None:
 class Other:
     """Stands for Linux: all sockets are of another user."""
 
-    tells_closed = True
+    reports_closed = True
 
     def check(self) -> None: ...
 
@@ -179,10 +179,10 @@ class Other:
 
 
 @pytest.fixture
-def guard() -> Guard:
+def guard() -> PeerUidCheck:
     if sys.platform != "linux":
         pytest.skip("only Linux tells whose a socket is")
-    return Guard()
+    return PeerUidCheck()
 
 
 async def ask(address: tuple[str, int]) -> bytes:
@@ -193,7 +193,9 @@ async def ask(address: tuple[str, int]) -> bytes:
     return answer
 
 
-async def test_a_server_answers_us_and_refuses_others(guard: Guard, monkeypatch, caplog) -> None:
+async def test_a_server_answers_us_and_refuses_others(
+    guard: PeerUidCheck, monkeypatch, caplog
+) -> None:
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"welcome")
@@ -213,7 +215,7 @@ async def test_a_server_answers_us_and_refuses_others(guard: Guard, monkeypatch,
     assert caplog.text.count(text) == 1
 
 
-async def test_datagrams_of_others_are_refused(guard: Guard, monkeypatch) -> None:
+async def test_datagrams_of_others_are_refused(guard: PeerUidCheck, monkeypatch) -> None:
     senders = guard.senders(HOST, 4789, "VXLAN")
     assert senders is not None
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as ours:
@@ -226,7 +228,7 @@ async def test_datagrams_of_others_are_refused(guard: Guard, monkeypatch) -> Non
 
 
 async def test_a_system_that_cannot_tell_is_reported_once(
-    guard: Guard, monkeypatch, caplog
+    guard: PeerUidCheck, monkeypatch, caplog
 ) -> None:
     def fail(*args: object) -> None:
         raise WireError("sock_diag returned error 93")
@@ -238,7 +240,7 @@ async def test_a_system_that_cannot_tell_is_reported_once(
     assert caplog.text.count("cannot identify the owner of a connection") == 1
 
 
-async def test_a_failure_of_the_moment_lets_nobody_in(guard: Guard, monkeypatch) -> None:
+async def test_a_failure_of_the_moment_lets_nobody_in(guard: PeerUidCheck, monkeypatch) -> None:
     senders = guard.senders(HOST, 1, "VXLAN")
     assert senders is not None
 
@@ -249,7 +251,7 @@ async def test_a_failure_of_the_moment_lets_nobody_in(guard: Guard, monkeypatch)
     assert not senders.admits((HOST, 40000))
 
 
-async def test_a_client_leaves_a_server_that_is_not_ours(guard: Guard, monkeypatch) -> None:
+async def test_a_client_leaves_a_server_that_is_not_ours(guard: PeerUidCheck, monkeypatch) -> None:
     class Taken(Other):
         def find(self, protocol: int, first, second) -> SocketRecord:
             return super().find(protocol, first, second)._replace(state=LISTEN)
@@ -273,6 +275,6 @@ async def test_a_client_leaves_a_server_that_is_not_ours(guard: Guard, monkeypat
 
 
 def test_addresses_beyond_loopback_are_not_guarded() -> None:
-    assert Guard().senders("10.0.0.1", 1, "VXLAN") is None
+    assert PeerUidCheck().senders("10.0.0.1", 1, "VXLAN") is None
     assert shell.is_loopback("::1")
     assert not shell.is_loopback("::")

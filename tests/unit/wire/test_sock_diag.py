@@ -10,7 +10,7 @@ from podwire.emulator.net.wire.sock_diag import (
     TCP,
     SocketRecord,
     emit_query,
-    parse_answer,
+    parse_reply,
 )
 
 CLIENT, SERVER = (b"\x7f\x00\x00\x01", 40001), (b"\x7f\x2c\x00\x01", 47123)
@@ -40,14 +40,14 @@ def test_a_query_is_that_of_linux() -> None:
 
 
 def test_answers_say_whose_a_socket_is() -> None:
-    assert parse_answer(IPV4) == SocketRecord(ESTABLISHED, CLIENT, SERVER, 0, 2216106)
-    found = parse_answer(MAPPED)
+    assert parse_reply(IPV4) == SocketRecord(ESTABLISHED, CLIENT, SERVER, 0, 2216106)
+    found = parse_reply(MAPPED)
     assert found is not None
     assert (found.local, found.remote) == ((CLIENT[0], 40002), SERVER)
-    assert parse_answer(NO_SUCH_SOCKET) is None
+    assert parse_reply(NO_SUCH_SOCKET) is None
 
 
 @pytest.mark.parametrize("data", [b"", IPV4[:80], NOT_PERMITTED, IPV4[:4] + b"\x03" + IPV4[5:]])
 def test_what_is_no_answer_is_an_error(data: bytes) -> None:
     with pytest.raises(WireError):
-        parse_answer(data)
+        parse_reply(data)

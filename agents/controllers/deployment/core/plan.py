@@ -85,7 +85,7 @@ def plan_deployment(
     ``pods`` are the pods of each ReplicaSet by its uid (only Recreate looks at them).
     ``hash_style`` is the form of ``pod-template-hash``.
     """
-    view = _look(deployment, replicasets, hash_style)
+    view = _view_of(deployment, replicasets, hash_style)
     if is_deleting(deployment):
         return _finish(view, [], now)
     paused = bool(deployment["spec"].get("paused"))
@@ -105,7 +105,7 @@ def plan_deployment(
     return _finish(view, actions, now)
 
 
-def _look(deployment: Object, replicasets: Sequence[Object], hash_style: HashStyle) -> _View:
+def _view_of(deployment: Object, replicasets: Sequence[Object], hash_style: HashStyle) -> _View:
     ordered = sorted(
         replicasets,
         key=lambda rs: (parse_time(rs["metadata"].get("creationTimestamp")), name_of(rs)),
@@ -231,7 +231,7 @@ def _create_new(view: _View, replicas: int) -> list[Action]:
     created: list[Action] = [Create(REPLICASETS, rs)]
     if replicas:
         message = f"Scaled up replica set {name_of(rs)} from 0 to {replicas}"
-        created.append(_say(deployment, message))
+        created.append(_scaling_event(deployment, message))
     if annotations_of(deployment).get(REVISION) != annotations_of(rs)[REVISION]:
         created.append(_mark(DEPLOYMENTS, deployment, {REVISION: annotations_of(rs)[REVISION]}))
     return created
@@ -316,7 +316,7 @@ def _scale(view: _View, rs: Object, replicas: int) -> list[Action]:
     if now != replicas:
         direction = "up" if replicas > now else "down"
         message = f"Scaled {direction} replica set {name_of(rs)} from {now} to {replicas}"
-        actions.append(_say(view.deployment, message))
+        actions.append(_scaling_event(view.deployment, message))
     return actions
 
 
@@ -340,7 +340,7 @@ def _size(rs: Object) -> Size:
     return Size(replicas_of(rs), available, _number(rs, MAX) or 0)
 
 
-def _say(deployment: Object, message: str) -> Emit:
+def _scaling_event(deployment: Object, message: str) -> Emit:
     reference = object_reference(deployment, DEPLOYMENTS)
     return Emit(reference, "Normal", "ScalingReplicaSet", message)
 

@@ -75,7 +75,7 @@ def _counts(
     def total(field: str) -> int:
         return sum(int((rs.get("status") or {}).get(field) or 0) for rs in replicasets)
 
-    asked = sum(replicas_of(rs) for rs in replicasets)
+    requested = sum(replicas_of(rs) for rs in replicasets)
     available = total("availableReplicas")
     updated = int(((new or {}).get("status") or {}).get("replicas") or 0)
     return {
@@ -83,7 +83,7 @@ def _counts(
         "updatedReplicas": updated,
         "readyReplicas": total("readyReplicas"),
         "availableReplicas": available,
-        "unavailableReplicas": max(0, asked - available),
+        "unavailableReplicas": max(0, requested - available),
     }
 
 

@@ -61,9 +61,9 @@ class AutoHints:
 
 
 class _Draft(NamedTuple):
-    """The wanted content of a slice; ``piece`` is None if the slice must be created."""
+    """The wanted content of a slice; ``endpoint_slice`` is None if the slice must be created."""
 
-    piece: Object | None
+    endpoint_slice: Object | None
     ports: tuple[Port, ...]
     endpoints: list[Object]
 
@@ -85,23 +85,23 @@ def plan_slices(
     zones of nodes that have one.  ``has_others``: there are more slices, with other pods; that
     is not allowed with topology-mode Auto, whose hints depend on all endpoints.
     """
-    alive = [piece for piece in current if not is_deleting(piece)]
+    alive = [endpoint_slice for endpoint_slice in current if not is_deleting(endpoint_slice)]
     if service is None or is_deleting(service):
         return Plan()
     if not wants_endpoints(service):
-        return Plan(tuple(_delete(piece) for piece in alive))
+        return Plan(tuple(_delete(endpoint_slice) for endpoint_slice in alive))
     publish = bool(service["spec"].get("publishNotReadyAddresses"))
     groups: dict[tuple[Port, ...], list[Backend]] = {}
     for backend in backends(service, pods, seen):
         groups.setdefault(backend.ports, []).append(backend)
     by_ports: dict[tuple[Port, ...], list[Object]] = {}
-    for piece in alive:
-        by_ports.setdefault(_ports_of(piece), []).append(piece)
+    for endpoint_slice in alive:
+        by_ports.setdefault(_ports_of(endpoint_slice), []).append(endpoint_slice)
     actions: list[Action] = []
     spare: list[Object] = []
-    for ports, pieces in by_ports.items():
+    for ports, endpoint_slices in by_ports.items():
         if ports not in groups:
-            spare += pieces
+            spare += endpoint_slices
     labels = _labels(service)
     is_auto = wants_zone_shares(service)
     # The annotation takes precedence, even when it results in no hints.
@@ -136,7 +136,7 @@ def plan_slices(
 
 
 def _for_hints(draft: _Draft) -> hints.SliceEndpoints:
-    stored = (draft.piece or {}).get("endpoints") or []
+    stored = (draft.endpoint_slice or {}).get("endpoints") or []
     bare = [{key: value for key, value in each.items() if key != "hints"} for each in stored]
     return hints.SliceEndpoints(draft.endpoints, stored if bare == draft.endpoints else None)
 
@@ -144,29 +144,29 @@ def _for_hints(draft: _Draft) -> hints.SliceEndpoints:
 def _fill(
     ports: tuple[Port, ...],
     wanted: dict[str, Object],
-    pieces: Sequence[Object],
+    endpoint_slices: Sequence[Object],
     spare: list[Object],
 ) -> list[_Draft]:
     """Keep endpoints in the slices they are in, fill gaps, then reuse or make slices."""
     contents: list[tuple[Object, list[Object]]] = []
     left = dict(wanted)
-    for piece in pieces:
+    for endpoint_slice in endpoint_slices:
         kept = [
             new
-            for old in piece.get("endpoints") or ()
+            for old in endpoint_slice.get("endpoints") or ()
             if (new := left.pop(_uid(old), None)) is not None
         ]
-        contents.append((piece, kept))
+        contents.append((endpoint_slice, kept))
     rest = [*left.values()]
     drafts: list[_Draft] = []
-    for piece, kept in contents:
-        room = MAX_ENDPOINTS - len(kept)
-        kept += rest[:room]
-        rest = rest[room:]
+    for endpoint_slice, kept in contents:
+        capacity = MAX_ENDPOINTS - len(kept)
+        kept += rest[:capacity]
+        rest = rest[capacity:]
         if not kept:
-            spare.append(piece)
+            spare.append(endpoint_slice)
         else:
-            drafts.append(_Draft(piece, ports, kept))
+            drafts.append(_Draft(endpoint_slice, ports, kept))
     while rest:
         chunk, rest = rest[:MAX_ENDPOINTS], rest[MAX_ENDPOINTS:]
         drafts.append(_Draft(spare.pop(0) if spare else None, ports, chunk))
@@ -235,19 +235,29 @@ def _slice(
 
 
 def _change(
-    piece: Object, ports: tuple[Port, ...], endpoints: list[Object], labels: dict[str, str]
+    endpoint_slice: Object, ports: tuple[Port, ...], endpoints: list[Object], labels: dict[str, str]
 ) -> Patch:
     body: Object = {"endpoints": endpoints, "ports": [_port(port) for port in ports]}
     meta: Object = {}
-    if version := piece["metadata"].get("resourceVersion"):
+    if version := endpoint_slice["metadata"].get("resourceVersion"):
         meta["resourceVersion"] = version
-    if dict(labels_of(piece)) != labels:
-        meta["labels"] = replacing(labels_of(piece), labels)
-    return Patch(ENDPOINTSLICES, namespace_of(piece), name_of(piece), body | {"metadata": meta})
+    if dict(labels_of(endpoint_slice)) != labels:
+        meta["labels"] = replacing(labels_of(endpoint_slice), labels)
+    return Patch(
+        ENDPOINTSLICES,
+        namespace_of(endpoint_slice),
+        name_of(endpoint_slice),
+        body | {"metadata": meta},
+    )
 
 
-def _delete(piece: Object) -> Delete:
-    return Delete(ENDPOINTSLICES, namespace_of(piece), name_of(piece), uid_of(piece))
+def _delete(endpoint_slice: Object) -> Delete:
+    return Delete(
+        ENDPOINTSLICES,
+        namespace_of(endpoint_slice),
+        name_of(endpoint_slice),
+        uid_of(endpoint_slice),
+    )
 
 
 def _port(port: Port) -> Object:
@@ -255,7 +265,7 @@ def _port(port: Port) -> Object:
     return document | ({"appProtocol": port.app_protocol} if port.app_protocol else {})
 
 
-def _ports_of(piece: Object) -> tuple[Port, ...]:
+def _ports_of(endpoint_slice: Object) -> tuple[Port, ...]:
     return tuple(
         Port(
             port.get("name") or "",
@@ -263,7 +273,7 @@ def _ports_of(piece: Object) -> tuple[Port, ...]:
             int(port.get("port") or 0),
             port.get("appProtocol") or "",
         )
-        for port in piece.get("ports") or ()
+        for port in endpoint_slice.get("ports") or ()
     )
 
 
@@ -272,9 +282,9 @@ def _uid(endpoint: Object) -> str:
     return uid
 
 
-def pod_names(piece: Object | None) -> dict[str, Object]:
+def pod_names(endpoint_slice: Object | None) -> dict[str, Object]:
     """A slice's endpoints by the names of their pods."""
-    endpoints = (piece or {}).get("endpoints") or ()
+    endpoints = (endpoint_slice or {}).get("endpoints") or ()
     return {(each.get("targetRef") or {}).get("name", ""): each for each in endpoints}
 
 
@@ -284,15 +294,15 @@ class Layout:
     A plan for a Service with many slices then needs only those that are concerned.
     """
 
-    def __init__(self, pieces: Iterable[Object]) -> None:
+    def __init__(self, endpoint_slices: Iterable[Object]) -> None:
         # Names of slices by the name of a pod; it is in several only by mistake.
         self._places: dict[str, tuple[str, ...]] = {}
         # How many more endpoints fit, for the slices that are not full.
-        self._room: dict[str, int] = {}
+        self._capacity: dict[str, int] = {}
         self._changed_pods: dict[str, None] = {}
         self._changed_slices: dict[str, None] = {}
-        for piece in pieces:
-            self.slice_changed(None, piece)
+        for endpoint_slice in endpoint_slices:
+            self.slice_changed(None, endpoint_slice)
         self._changed_pods, self._changed_slices = {}, {}
 
     def pod_changed(self, name: str) -> None:
@@ -312,9 +322,9 @@ class Layout:
                 self.pod_changed(pod)
                 self._places[pod] = (*places, name)
         self._changed_slices[name] = None
-        self._room.pop(name, None)
+        self._capacity.pop(name, None)
         if new is not None and not is_deleting(new) and len(after) < MAX_ENDPOINTS:
-            self._room[name] = MAX_ENDPOINTS - len(after)
+            self._capacity[name] = MAX_ENDPOINTS - len(after)
 
     def take_changes(self) -> tuple[list[str], list[str]]:
         """The names of the slices that are concerned, and of the pods that have changed."""
@@ -325,9 +335,9 @@ class Layout:
             places = self._places.get(pod, ())
             slices.update(dict.fromkeys(places))
             new += not places
-        for name, room in self._room.items():
+        for name, capacity in self._capacity.items():
             if new <= 0:
                 break
             slices[name] = None
-            new -= room
+            new -= capacity
         return [*slices], [*pods]

@@ -141,10 +141,10 @@ def _ratio(
     total = sum(used.values())
     if goal.percent is None:
         return total / len(used) / goal.amount, None
-    asked = sum(requests[name] for name in used)
-    if not asked:
+    requested = sum(requests[name] for name in used)
+    if not requested:
         raise MetricError(f"no request for {goal.resource} in any pod")
-    percent = int(total * 100 / asked)
+    percent = int(total * 100 / requested)
     return percent / goal.percent, percent
 
 

@@ -81,7 +81,7 @@ class Autoscaler:
         text = f"New size: {step.replicas}; reason: {step.reason}; error: {why}"
         return Step(status.out, (Event("Warning", "FailedRescale", text),))
 
-    def look(
+    def evaluate(
         self,
         hpa: Object,
         scale: Object,

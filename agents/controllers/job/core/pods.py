@@ -156,14 +156,14 @@ def make_pod(job: Object, new: NewPod, rng: random.Random) -> Object:
         spec["hostname"] = name_of(job) + end
         for field in ("initContainers", "containers"):
             for container in spec.get(field) or ():
-                _tell_index(container)
+                _add_index_env(container)
     finalizers = pod["metadata"].setdefault("finalizers", [])
     if FINALIZER not in finalizers:
         finalizers.append(FINALIZER)
     return pod
 
 
-def _tell_index(container: Object) -> None:
+def _add_index_env(container: Object) -> None:
     name = "JOB_COMPLETION_INDEX"
     env = container.setdefault("env", [])
     if all(variable["name"] != name for variable in env):

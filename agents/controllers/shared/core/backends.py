@@ -86,17 +86,17 @@ class SeenPods:
         self._seen: dict[int, _Seen] = {}
         self._ports: object = None
 
-    def look(self, service: Mapping[str, Any], pods: Iterable[Object]) -> list[_Seen]:
+    def inspect(self, service: Mapping[str, Any], pods: Iterable[Object]) -> list[_Seen]:
         """Look at the pods that are new or have changed; return those with an address."""
         name, ports = name_of(service), service["spec"].get("ports")
         if self._ports != (name, ports):
             self._seen, self._ports = {}, (name, ports)
         known = self._seen
-        self._seen = seen = {id(pod): known.get(id(pod)) or _look(service, pod) for pod in pods}
+        self._seen = seen = {id(pod): known.get(id(pod)) or _inspect(service, pod) for pod in pods}
         return [each for each in seen.values() if each.backend is not None]
 
 
-def _look(service: Mapping[str, Any], pod: Object) -> _Seen:
+def _inspect(service: Mapping[str, Any], pod: Object) -> _Seen:
     backend = _backend(service, pod)
     octets = backend.ip.split(".") if backend is not None else ()
     return _Seen(pod, ".".join((*(octet.zfill(3) for octet in octets), uid_of(pod))), backend)
@@ -106,7 +106,7 @@ def backends(
     service: Mapping[str, Any], pods: Iterable[Object], seen: SeenPods | None = None
 ) -> list[Backend]:
     """The pods of a Service that have an address and have not finished, sorted by address."""
-    found = (SeenPods() if seen is None else seen).look(service, pods)
+    found = (SeenPods() if seen is None else seen).inspect(service, pods)
     found.sort(key=_place)
     return [each.backend for each in found if each.backend is not None]
 

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 AUDIT_ARCHES: Final = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
 # name: (x86_64, aarch64); 0 where a machine has no such call.  From asm/unistd_64.h and
 # asm-generic/unistd.h.
-REFUSED: Final = {
+DENIED: Final = {
     "acct": (163, 89),
     "add_key": (248, 217),
     "bpf": (321, 280),
@@ -107,11 +107,11 @@ def filter_of(machine: str, *, pretends: bool) -> list[Instruction]:
     """
     arch = AUDIT_ARCHES[machine]
     column = list(AUDIT_ARCHES).index(machine)
-    answers = [(numbers[column], EPERM) for numbers in REFUSED.values()]
+    results = [(numbers[column], EPERM) for numbers in DENIED.values()]
     if pretends:
-        answers += [(numbers[column], 0) for numbers in PRETENDED.values()]
+        results += [(numbers[column], 0) for numbers in PRETENDED.values()]
     # libc then uses clone, whose flags can be seen.
-    answers.append((CLONE3[column], ENOSYS))
+    results.append((CLONE3[column], ENOSYS))
     made = [
         Instruction(LOAD, 0, 0, ARCH),
         Instruction(IF_EQUAL, 1, 0, arch),
@@ -120,7 +120,7 @@ def filter_of(machine: str, *, pretends: bool) -> list[Instruction]:
         Instruction(IF_AT_LEAST, 0, 1, X32),
         Instruction(RETURN, 0, 0, ERROR | ENOSYS),
     ]
-    for number, error in answers:
+    for number, error in results:
         if number:
             made.append(Instruction(IF_EQUAL, 0, 1, number))
             made.append(Instruction(RETURN, 0, 0, ERROR | error))

@@ -71,16 +71,16 @@ def read_archive(files: frozenset[str], read: Read, architecture: str) -> Conten
         )
     found = Contents([], [])
     if DOCKER in files:
-        found = _gather(_docker(read, architecture))
+        found = _collect(_docker(read, architecture))
     # Docker writes both, and only the layout has all platforms.
     if LAYOUT in files and not found.images:
-        found = _gather(_layout(read, architecture))
+        found = _collect(_layout(read, architecture))
     if not found.images:
         raise ImageError("; ".join(found.skipped) or "it contains no image")
     return found
 
 
-def _gather(sources: Mapping[tuple[str, ...], list[Source]]) -> Contents:
+def _collect(sources: Mapping[tuple[str, ...], list[Source]]) -> Contents:
     """Take the first image for this platform under each name, and all such that have no name."""
     images: dict[str, ArchivedImage] = {}
     skipped = []

@@ -41,19 +41,23 @@ class Verdict(NamedTuple):
     reason: str = ""
 
 
-def owner_of(record: SocketRecord | None, *, tells_closed: bool) -> int | None:
+def owner_of(record: SocketRecord | None, *, reports_closed: bool) -> int | None:
     """The user whose socket it is.
 
-    A closed one has no inode.  Only if the kernel ``tells_closed`` ones' users, user 0 is root
+    A closed one has no inode.  Only if the kernel ``reports_closed`` ones' users, user 0 is root
     then.
     """
-    if record is None or (not record.inode and not record.uid and not tells_closed):
+    if record is None or (not record.inode and not record.uid and not reports_closed):
         return None
     return record.uid
 
 
-def judge_connection(
-    record: SocketRecord | None, client: Endpoint, server: Endpoint, owner: int, tells_closed: bool
+def authorize_connection(
+    record: SocketRecord | None,
+    client: Endpoint,
+    server: Endpoint,
+    owner: int,
+    reports_closed: bool,
 ) -> Verdict:
     """Decide on a connection from what Linux says of the client's socket.
 
@@ -63,19 +67,19 @@ def judge_connection(
         record.state == LISTEN or record.local != client or record.remote != server
     ):
         record = None
-    uid = owner_of(record, tells_closed=tells_closed)
+    uid = owner_of(record, reports_closed=reports_closed)
     return Verdict(uid in (ROOT, owner), uid)
 
 
-def judge_server(record: SocketRecord | None, owner: int) -> Verdict:
+def authorize_server(record: SocketRecord | None, owner: int) -> Verdict:
     """Decide on a server from what Linux says of its listening socket."""
     if record is None or record.state != LISTEN:
         return Verdict(False)
     return Verdict(record.uid in (ROOT, owner), record.uid)
 
 
-def judge_sender(
-    record: SocketRecord | None, port: int, owner: int, *, is_node: bool, tells_closed: bool
+def authorize_sender(
+    record: SocketRecord | None, port: int, owner: int, *, is_node: bool, reports_closed: bool
 ) -> Verdict:
     """Decide on datagrams from ``port`` of an address where Linux finds the socket ``record``.
 
@@ -85,7 +89,7 @@ def judge_sender(
     """
     if port < FIRST_OPEN_PORT:
         return Verdict(True, ROOT)
-    uid = owner_of(record, tells_closed=tells_closed)
+    uid = owner_of(record, reports_closed=reports_closed)
     if uid not in (ROOT, owner):
         return Verdict(False, uid)
     if is_node and port < FIRST_SENDING_PORT:

@@ -34,7 +34,7 @@ _BGP_REJECTED: Final = _BGP_MARKER + b"\x00\x15\x03\x06\x05"
 _SERF: Final = b"\x82"
 
 
-class Refusal:
+class Rejection:
     """One refused connection: pass on what arrives, and send what ``receive`` returns."""
 
     def __init__(self, text: str) -> None:
@@ -52,32 +52,32 @@ class Refusal:
         if len(self._received) > MAX_REQUEST:
             self.is_done = True
             return b""
-        return self._answer()
+        return self._response()
 
-    def _answer(self) -> bytes:
+    def _response(self) -> bytes:
         received = self._received
         if self._is_http2:
-            return self._refuse_calls()
+            return self._reject_calls()
         if received[: len(PREFACE)] == PREFACE[: len(received)]:
             if len(received) < len(PREFACE):
                 return b""
             self._is_http2 = True
             self._received = received[len(PREFACE) :]
-            return frame(SETTINGS, 0, 0) + self._refuse_calls()
+            return frame(SETTINGS, 0, 0) + self._reject_calls()
         if _HTTP.match(received):
             if b"\r\n\r\n" not in received:
                 return b""
-            answer = self._http()
+            response = self._http()
         elif received.startswith(_BGP_MARKER):
-            answer = _BGP_REJECTED
+            response = _BGP_REJECTED
         elif received.startswith(_SERF):
-            answer = self._serf()
-            if not answer:
+            response = self._serf()
+            if not response:
                 return b""
         else:
-            answer = b""
+            response = b""
         self.is_done = True
-        return answer
+        return response
 
     def _http(self) -> bytes:
         body = f"{self._text}\n".encode()
@@ -87,9 +87,9 @@ class Refusal:
         )
         return head.encode() + body
 
-    def _refuse_calls(self) -> bytes:
+    def _reject_calls(self) -> bytes:
         """End each call of gRPC with a status."""
-        answer = b""
+        response = b""
         while len(self._received) >= FRAME_HEADER_BYTES:
             high, low, kind, flags, stream = HEAD.unpack_from(self._received)
             end = FRAME_HEADER_BYTES + (high << 8 | low)
@@ -98,10 +98,10 @@ class Refusal:
             self._received = self._received[end:]
             if kind == HEADERS:
                 status = status_only(Code.PERMISSION_DENIED, self._text)
-                answer += frame(HEADERS, END_HEADERS | END_STREAM, stream, status)
+                response += frame(HEADERS, END_HEADERS | END_STREAM, stream, status)
             elif kind == SETTINGS and not flags & ACK:
-                answer += frame(SETTINGS, ACK, 0)
-        return answer
+                response += frame(SETTINGS, ACK, 0)
+        return response
 
     def _serf(self) -> bytes:
         """Answer the first request, {Command, Seq}, with an error."""

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-class Question(NamedTuple):
+class Attributes(NamedTuple):
     """May ``user`` do this?  An empty ``user`` is the one of the request, "" of a path none."""
 
     user: str = ""
@@ -36,39 +36,39 @@ class Decision:
 class Check(NamedTuple):
     """A question that lacks its verb; ``cel_type`` says how much there is of it."""
 
-    decide: Callable[[Question, str], Decision]
-    question: Question
+    decide: Callable[[Attributes, str], Decision]
+    attributes: Attributes
     cel_type: str
     # What the request itself is about.
-    request: Question = Question()
+    request: Attributes = Attributes()
 
     def cel_member(self, name: str) -> Any:
         """``authorizer.requestResource``."""
         if name != "requestResource" or not self.cel_type.endswith("Authorizer"):
             raise CelError(f"no such key: {name}")
-        return self._replace(question=self.request, cel_type=_RESOURCE)
+        return self._replace(attributes=self.request, cel_type=_RESOURCE)
 
 
 _PREFIX = "kubernetes.authorization."
 _RESOURCE = f"{_PREFIX}ResourceCheck"
 
 
-def authorizer(decide: Callable[[Question, str], Decision], request: Question) -> Check:
+def authorizer(decide: Callable[[Attributes, str], Decision], request: Attributes) -> Check:
     """The value of the variable."""
-    return Check(decide, Question(), f"{_PREFIX}Authorizer", request)
+    return Check(decide, Attributes(), f"{_PREFIX}Authorizer", request)
 
 
 def _with(field: str, kind: str) -> Callable[[Check, str], Check]:
     def run(check: Check, text: str) -> Check:
-        question = check.question._replace(**{field: text})
-        return check._replace(question=question, cel_type=_PREFIX + kind)
+        attributes = check.attributes._replace(**{field: text})
+        return check._replace(attributes=attributes, cel_type=_PREFIX + kind)
 
     return run
 
 
 def _service_account(check: Check, namespace: str, name: str) -> Check:
     user = f"system:serviceaccount:{namespace}:{name}"
-    return check._replace(question=check.question._replace(user=user))
+    return check._replace(attributes=check.attributes._replace(user=user))
 
 
 def overloads() -> list[Overload]:
@@ -83,7 +83,9 @@ def overloads() -> list[Overload]:
             for field in ("subresource", "namespace", "name")
         ),
         *(
-            signature(f"{kind}.check(string) Decision", lambda c, verb: c.decide(c.question, verb))
+            signature(
+                f"{kind}.check(string) Decision", lambda c, verb: c.decide(c.attributes, verb)
+            )
             for kind in ("PathCheck", "ResourceCheck")
         ),
         signature("Decision.allowed() bool", lambda decision: decision.allowed),

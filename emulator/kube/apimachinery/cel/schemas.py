@@ -188,7 +188,7 @@ class _Part:
             itself = converted(value, self.schema)
             before = None if old is None else converted(old, self.schema)
             for rule in rules:
-                self._ask(rule, itself, before, path, budget, out)
+                self._evaluate_rule(rule, itself, before, path, budget, out)
         if isinstance(value, dict):
             had = old if isinstance(old, dict) else {}
             for key, each in value.items():
@@ -212,7 +212,7 @@ class _Part:
         names = items(self.schema, "x-kubernetes-list-map-keys")
         return repr([member.get(name) for name in names]) if isinstance(member, dict) else ""
 
-    def _ask(
+    def _evaluate_rule(
         self,
         rule: _Rule,
         itself: Any,

@@ -121,7 +121,7 @@ class _Writer:
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
-        self._room = MAX_TEXT
+        self._remaining = MAX_TEXT
         self.misplaced: list[str] = []
 
     def write(self, value: Any, path: str, depth: int = 0) -> Any:
@@ -150,8 +150,8 @@ class _Writer:
         return self._scalar(value)
 
     def _text(self, text: str) -> str:
-        self._room -= len(text)
-        if self._room < 0:
+        self._remaining -= len(text)
+        if self._remaining < 0:
             raise TooMuchWorkError(f"the expression produces more than {MAX_TEXT} characters")
         return text
 

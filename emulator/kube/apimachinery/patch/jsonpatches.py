@@ -76,9 +76,9 @@ def _prepared(operation: Object, doc: Any) -> Object | None:
     if not path:
         return operation
     source = str(operation["from"]) if kind in ("move", "copy") else path
-    *way, key = [part.replace("~1", "/").replace("~0", "~") for part in source.split("/")[1:]]
+    *parents, key = [part.replace("~1", "/").replace("~0", "~") for part in source.split("/")[1:]]
     holder = doc
-    for part in way:
+    for part in parents:
         holder = _member(holder, part)
         if not isinstance(holder, dict | list):
             raise PatchError(f"{_MISSING[kind].format(source)}: missing value")

@@ -81,7 +81,7 @@ def take(budget: Object, pod: str, now: float) -> Object:
         text = (
             f"The disruption budget {name} needs {wanted} healthy pods and has {healthy} currently"
         )
-        raise _refusal(text)
+        raise _rejection(text)
     status["disruptionsAllowed"] = allowed - 1
     note_allowed(status, now)
     disrupted[pod] = rfc3339(now)
@@ -110,10 +110,10 @@ def note_allowed(status: Object, now: float, failure: str = "") -> None:
 def still_processed(budget: str) -> errors.StatusError:
     """429 while a budget's numbers are older than the budget, or its pods."""
     text = f"The disruption budget {budget} is still being processed by the server."
-    return _refusal(text, retryAfterSeconds=RETRY_AFTER_S)
+    return _rejection(text, retryAfterSeconds=RETRY_AFTER_S)
 
 
-def _refusal(cause: str, **details: Any) -> errors.StatusError:
+def _rejection(cause: str, **details: Any) -> errors.StatusError:
     text = "Cannot evict pod as it would violate the pod's disruption budget."
     causes = [{"reason": "DisruptionBudget", "message": cause}]
     return errors.StatusError(429, "TooManyRequests", text, {"causes": causes, **details})

@@ -51,7 +51,7 @@ def fill_in(pod: Object, limit_range: Object) -> None:
         sub(sub(pod, "metadata"), "annotations")[ANNOTATION] = text
 
 
-def refusal(group_resource: str, obj: Object, limit_ranges: Iterable[Object]) -> str:
+def violation(group_resource: str, obj: Object, limit_ranges: Iterable[Object]) -> str:
     """Why an object is out of bounds, "" if it is not."""
     found: list[str] = []
     for limit_range in sorted(limit_ranges, key=name_of):
@@ -63,9 +63,9 @@ def refusal(group_resource: str, obj: Object, limit_ranges: Iterable[Object]) ->
 def _out_of_bounds(group_resource: str, obj: Object, item: Object) -> list[str]:
     kind, spec = item.get("type"), obj.get("spec") or {}
     if group_resource == "persistentvolumeclaims" and kind == "PersistentVolumeClaim":
-        asked = dig(spec, "resources", "requests") or {}
+        requested = dig(spec, "resources", "requests") or {}
         # Claims have no limits: both bounds hold for what is requested.
-        return _too_little(item, asked, {}) + _too_much(item, {}, asked, "request")
+        return _too_little(item, requested, {}) + _too_much(item, {}, requested, "request")
     if group_resource != "pods":
         return []
     if kind == "Pod":

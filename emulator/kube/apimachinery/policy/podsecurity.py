@@ -212,9 +212,13 @@ def _selinux(spec: Object, _: Object, minor: int) -> Finding | None:
     if not values:
         return None
     types = sorted({str(v.get("type") or "") for v in values} - {*allowed})
-    said = [f"{_count(types, 'type')} {_joined(types)}"] if types else []
-    said += [f"{key} may not be set" for key in ("user", "role") if any(v.get(key) for v in values)]
-    text = f"{_setters(pod, names)} set forbidden securityContext.seLinuxOptions: {'; '.join(said)}"
+    details = [f"{_count(types, 'type')} {_joined(types)}"] if types else []
+    details += [
+        f"{key} may not be set" for key in ("user", "role") if any(v.get(key) for v in values)
+    ]
+    text = (
+        f"{_setters(pod, names)} set forbidden securityContext.seLinuxOptions: {'; '.join(details)}"
+    )
     return Finding("seLinuxOptions", text)
 
 
@@ -270,15 +274,17 @@ def _dropped_capabilities(spec: Object, _: Object, minor: int) -> Finding | None
         if bad := {*items(context, "capabilities", "add")} - {"NET_BIND_SERVICE"}:
             adding.append(name)
             forbidden |= bad
-    said = []
+    details = []
     if kept:
-        said.append(f'{_setters(False, kept)} must set securityContext.capabilities.drop=["ALL"]')
+        details.append(
+            f'{_setters(False, kept)} must set securityContext.capabilities.drop=["ALL"]'
+        )
     if adding:
-        said.append(
+        details.append(
             f"{_setters(False, adding)} must not include {_joined(sorted(forbidden))} in "
             "securityContext.capabilities.add"
         )
-    return Finding("unrestricted capabilities", "; ".join(said)) if said else None
+    return Finding("unrestricted capabilities", "; ".join(details)) if details else None
 
 
 def _volume_types(spec: Object, _: Object, __: int) -> Finding | None:
@@ -371,7 +377,7 @@ def findings(limit: Limit, meta: Object, spec: Object) -> list[Finding]:
     return [each for each in found if each is not None]
 
 
-def told(found: Iterable[Finding]) -> str:
+def describe(found: Iterable[Finding]) -> str:
     """``privileged (container "a" must not …), hostPort (…)``."""
     return ", ".join(f"{reason} ({detail})" if detail else reason for reason, detail in found)
 

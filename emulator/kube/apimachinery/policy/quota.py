@@ -166,11 +166,11 @@ def _in_scope(pod: Object, wanted: Object) -> bool:
         "NotTerminating": not ends,
         "BestEffort": best_effort,
         "NotBestEffort": not best_effort,
-        "CrossNamespacePodAffinity": _asks_other_namespaces(spec),
+        "CrossNamespacePodAffinity": _selects_other_namespaces(spec),
     }.get(str(scope), False)
 
 
-def _asks_other_namespaces(spec: Object) -> bool:
+def _selects_other_namespaces(spec: Object) -> bool:
     for kind in ("podAffinity", "podAntiAffinity"):
         rules = dig(spec, "affinity", kind) or {}
         terms = items(rules, "requiredDuringSchedulingIgnoredDuringExecution")
@@ -215,7 +215,7 @@ def _is_about(key: str, group_resource: str) -> bool:
     return key in _BARE or key.startswith(("requests.", "limits.", "hugepages-"))
 
 
-def refusal(
+def violation(
     quota: Object, used: Amounts, group_resource: str, new: Object, old: Object | None, now: float
 ) -> str:
     """Why a write does not fit into a quota, "" if it does; ``used`` has ``old`` in it."""

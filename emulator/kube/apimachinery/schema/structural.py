@@ -70,9 +70,9 @@ def prune(obj: Object, schema: Object, old: Object | None = None) -> None:
     for path in unknown_fields(obj, schema):
         if path in kept:
             continue
-        *way, field = path
+        *steps, field = path
         holder: Any = obj
-        for step in way:
+        for step in steps:
             holder = holder[step]
         del holder[field]
 
@@ -85,15 +85,15 @@ def fill_in(value: Any, schema: Object) -> None:
     _fill_in(value, schema, MAX_DEFAULT_BYTES)
 
 
-def _fill_in(value: Any, schema: Object, room: int) -> int:
+def _fill_in(value: Any, schema: Object, remaining: int) -> int:
     """Returns the room that is left."""
     if isinstance(value, list):
         each = schema.get("items") or {}
         for item in value:
             if isinstance(item, dict | list):
-                room = _fill_in(item, each, room)
+                remaining = _fill_in(item, each, remaining)
     if not isinstance(value, dict):
-        return room
+        return remaining
     properties = schema.get("properties") or {}
     others = schema.get("additionalProperties")
     for key, known in properties.items():
@@ -101,15 +101,15 @@ def _fill_in(value: Any, schema: Object, room: int) -> int:
             continue
         value.pop(key, None)
         if "default" in known:
-            room -= len(dump_json({key: known["default"]}))
-            if room < 0:
+            remaining -= len(dump_json({key: known["default"]}))
+            if remaining < 0:
                 raise too_large(MAX_DEFAULT_BYTES, f" for defaults, such as that of {key}")
             value[key] = copy_json(known["default"])
     for key, item in value.items():
         known = properties.get(key, others)
         if isinstance(known, dict):
-            room = _fill_in(item, known, room)
-    return room
+            remaining = _fill_in(item, known, remaining)
+    return remaining
 
 
 def validate(value: Any, schema: Object, path: str = "") -> list[FieldError]:

@@ -60,10 +60,10 @@ class ImpairedLink:
             sent_at = self._free_at = max(now, self._free_at) + size * 8 / link.rate
         if self._chance(link.reorder):
             return sent_at
-        late = link.delay_s
+        latency_s = link.delay_s
         if link.jitter_s:
-            late += self._rng.uniform(-link.jitter_s, link.jitter_s)
-        return sent_at + max(0.0, late)
+            latency_s += self._rng.uniform(-link.jitter_s, link.jitter_s)
+        return sent_at + max(0.0, latency_s)
 
     def _flip_a_bit(self, packet: bytes) -> bytes:
         """Flip a bit behind the IPv4 header, so that the packet arrives with a wrong checksum."""

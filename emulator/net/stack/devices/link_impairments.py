@@ -29,15 +29,15 @@ class LinkImpairments:
         *,
         gateway: Collection[int] = (),
         incoming: bool = False,
-        answers: Callable[[int], tuple[Impairment, ...]] | None = None,
+        return_links: Callable[[int], tuple[Impairment, ...]] | None = None,
     ) -> None:
-        """``links`` returns the impairments for an address, ``answers`` those of the way back.
+        """``links`` returns the impairments for an address, ``return_links`` those of the way back.
 
         A packet to a neighbour with an address in ``gateway`` is for the machine in its header.
         With ``incoming`` the device receives the packets, and their source address counts.
         """
         self._impairments = links
-        self._answers = answers
+        self._return_links = return_links
         # All links with the same impairment share its rate.
         self._links: dict[Impairment, ImpairedLink] = {}
         self._gateway = frozenset(gateway)
@@ -56,7 +56,9 @@ class LinkImpairments:
 
     def broken(self, ip: int) -> str:
         """Return why a neighbour cannot answer ARP, or ""."""
-        both = self._impairments(ip) + (() if self._answers is None else self._answers(ip))
+        both = self._impairments(ip) + (
+            () if self._return_links is None else self._return_links(ip)
+        )
         return next((each.reason for each in both if each.loss == 100), "")
 
     def carry(self, item: Egress, now: float) -> list[tuple[float, Egress]] | Drop:

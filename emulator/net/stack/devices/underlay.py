@@ -143,7 +143,7 @@ class Underlay(Device):
         """Send a frame for the peers' switch tables, whatever the state of the device and links."""
         datagram = marked_frame.emit(self.own_ip(), frame.emit())
         for peer in peers:
-            self._queue_late(Egress(peer, "carrier", datagram, 0))
+            self._queue_delayed(Egress(peer, "carrier", datagram, 0))
 
     def own_ip(self) -> int:
         """Return the address by which the peers know this machine."""
@@ -169,7 +169,7 @@ class Underlay(Device):
             return None
         for at, batch in arriving:
             if at > now:
-                kernel.timers.at(at, partial(self._queue_late, batch))
+                kernel.timers.at(at, partial(self._queue_delayed, batch))
             elif drop := self._queue(batch):
                 return drop
         return None
@@ -181,7 +181,7 @@ class Underlay(Device):
             return self._queue(item)
         return self.push(item.segmented(), skb)
 
-    def _queue_late(self, item: Egress) -> None:
+    def _queue_delayed(self, item: Egress) -> None:
         if drop := self._queue(item):
             self.ns.count_drop(drop, None)
 
@@ -261,13 +261,13 @@ class Underlay(Device):
         flow = skb.flow
         if flow is not None:
             # VXLAN may carry anything; only IPv4 packets behind plain headers can be cached.
-            cut = start + VXLAN_PREFIX if kind == "vxlan" else 0
+            offset = start + VXLAN_PREFIX if kind == "vxlan" else 0
             is_plain = ipv4.header_length(data) == ipv4.HEADER_LEN
             if flow.tunnel is not None and is_plain and ipv4.protocol(data) == IPIP:
-                cut = ipv4.HEADER_LEN
-            if len(data) - cut >= ipv4.HEADER_LEN:
+                offset = ipv4.HEADER_LEN
+            if len(data) - offset >= ipv4.HEADER_LEN:
                 flow.outputs.append(
-                    FlowOutput(kind, self, data[cut:], data[start:cut], peer, src_port)
+                    FlowOutput(kind, self, data[offset:], data[start:offset], peer, src_port)
                 )
             else:
                 flow.cacheable = False

@@ -161,7 +161,7 @@ class NeighbourTable:
     def _create(self, dev: Device, ip: int, *, permanent: bool = False) -> Neighbour | None:
         """Add an entry; return None if the table is full."""
         now = self._kernel.clock()
-        if not permanent and not self._make_room(now):
+        if not permanent and not self._reserve_entry(now):
             limit = self._threshold(GC_THRESH3)
             self._ns.report_full("neighbour table", f"{limit} entries; raise {GC_THRESH3}")
             return None
@@ -171,7 +171,7 @@ class NeighbourTable:
         self._schedule_gc()
         return entry
 
-    def _make_room(self, now: float) -> bool:
+    def _reserve_entry(self, now: float) -> bool:
         """Collect under pressure; return whether another entry is allowed (neigh_alloc)."""
         counted = len(self._entries) - self._permanent
         is_full = counted >= self._threshold(GC_THRESH3)

@@ -32,7 +32,7 @@ class Bounds(NamedTuple):
 UNKNOWN: Final = Bounds(0, frozenset())
 
 
-class RefusedError(Exception):
+class ChainCheckError(Exception):
     """The kernel refuses the table; ``path`` are the chains from the built-in one."""
 
     def __init__(self, reason: str, path: Iterable[str]) -> None:
@@ -151,7 +151,7 @@ def bounds_after(
 def all_bounds(
     builtins: Iterable[str], rules_of: Mapping[str, Chain | Iterable[Rule]]
 ) -> dict[str, Bounds]:
-    """Check all chains that packets can reach; raises RefusedError."""
+    """Check all chains that packets can reach; raises ChainCheckError."""
     links = {
         name: _Links.of_chain(rules) if isinstance(rules, Chain) else _Links.of(rules)
         for name, rules in rules_of.items()
@@ -174,13 +174,13 @@ def _descend(base: str, links: Callable[[str], _Links]) -> dict[str, int]:
         if known is not None and len(path) + known <= MAX_JUMP_DEPTH:
             return known
         if name in path or len(path) >= MAX_JUMP_DEPTH:
-            raise RefusedError("Too many links", path)
+            raise ChainCheckError("Too many links", path)
         path.append(name)
         jumps, limits, below = links(name)
         if any(base not in allowed for allowed in limits):
-            raise RefusedError("Invalid argument", path)
+            raise ChainCheckError("Invalid argument", path)
         if len(path) + below > MAX_JUMP_DEPTH:
-            raise RefusedError("Too many links", path)
+            raise ChainCheckError("Too many links", path)
         result = 1 + max([below, *map(height, jumps)])
         path.pop()
         height_of[name] = result

@@ -14,7 +14,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.netfilter.checks import (
     UNKNOWN,
     Bounds,
-    RefusedError,
+    ChainCheckError,
     all_bounds,
     bounds_after,
 )
@@ -37,7 +37,7 @@ NO_CHAIN: Final = "No chain/target/match by that name."
 NO_RULE: Final = "Bad rule (does a matching rule exist in that chain?)."
 
 
-class RefusalError(UsageError):
+class EditError(UsageError):
     """iptables itself refuses the command; exit code 1, text after ``iptables: ``."""
 
 
@@ -130,7 +130,7 @@ class TableEdit:
 
     def _require(self, name: str) -> None:
         if not self._has(name):
-            raise RefusalError(NO_CHAIN)
+            raise EditError(NO_CHAIN)
 
     def _stage(self, name: str) -> _Staged:
         self._require(name)
@@ -201,7 +201,7 @@ class TableEdit:
     def new_chain(self, name: str) -> None:
         """-N"""
         if self._has(name):
-            raise RefusalError("Chain already exists.")
+            raise EditError("Chain already exists.")
         self._staged[name] = _Staged("", [])
 
     def delete_chain(self, name: str) -> None:
@@ -216,7 +216,7 @@ class TableEdit:
             return
         self._require(name)
         if name in self.table.builtins:
-            raise RefusalError(NO_CHAIN)
+            raise EditError(NO_CHAIN)
         if self._rules(name):
             raise TransactionError(f"CHAIN_DEL failed (Device or resource busy): chain {name}")
         self._check_unused(name)
@@ -230,9 +230,9 @@ class TableEdit:
         """-E"""
         self._require(old)
         if self._has(new):
-            raise RefusalError("File exists.")
+            raise EditError("File exists.")
         if old in self.table.builtins:
-            raise RefusalError(NO_CHAIN)
+            raise EditError(NO_CHAIN)
         renamed = self._staged[new] = self._stage(old)
         renamed.changes = None
         self._staged[old] = None
@@ -249,9 +249,9 @@ class TableEdit:
     def set_policy(self, name: str, policy: str) -> None:
         """-P"""
         if policy not in ("ACCEPT", "DROP"):
-            raise RefusalError("Bad policy name. Run `dmesg' for more information.")
+            raise EditError("Bad policy name. Run `dmesg' for more information.")
         if name not in self.table.builtins:
-            raise RefusalError("Bad built-in chain name.")
+            raise EditError("Bad built-in chain name.")
         self._stage(name).policy = policy
 
     def _set_counters(self, name: str, counters: tuple[int, int]) -> None:
@@ -274,7 +274,7 @@ class TableEdit:
             staged = self._stage(each)
             if number:
                 if number > len(staged.rules):
-                    raise RefusalError("Index of deletion too big.")
+                    raise EditError("Index of deletion too big.")
                 self._zeroed.append(staged.rules[number - 1])
             else:
                 self._zeroed += staged.rules
@@ -293,7 +293,7 @@ class TableEdit:
         """-I; 1 is the first place."""
         staged = self._stage(name)
         if number - 1 > len(staged.rules):
-            raise RefusalError("Index of insertion too big.")
+            raise EditError("Index of insertion too big.")
         for spec in reversed(specs):
             self._check(name, spec, "RULE_INSERT")
             self._put(staged, number - 1, None, Rule(spec, *counters))
@@ -302,7 +302,7 @@ class TableEdit:
         """-R"""
         staged = self._stage(name)
         if number > len(staged.rules):
-            raise RefusalError("Index of replacement too big.")
+            raise EditError("Index of replacement too big.")
         self._check(name, spec, "RULE_REPLACE")
         self._put(staged, number - 1, staged.rules[number - 1], Rule(spec, *counters))
 
@@ -310,7 +310,7 @@ class TableEdit:
         """-D by number."""
         staged = self._stage(name)
         if number > len(staged.rules):
-            raise RefusalError("Index of deletion too big.")
+            raise EditError("Index of deletion too big.")
         self._put(staged, number - 1, staged.rules[number - 1], None)
 
     def delete_spec(self, name: str, spec: RuleSpec) -> None:
@@ -321,7 +321,7 @@ class TableEdit:
         self._put(staged, index, staged.rules[index], None)
 
     def check(self, name: str, spec: RuleSpec) -> None:
-        """-C: RefusalError if no rule is equal."""
+        """-C: EditError if no rule is equal."""
         self._require(name)
         self._find(name, spec)
 
@@ -330,7 +330,7 @@ class TableEdit:
         for index, rule in enumerate(self._rules(name)):
             if rule.spec == spec:
                 return index
-        raise RefusalError(NO_RULE)
+        raise EditError(NO_RULE)
 
     # -- checks ----------------------------------------------------------------------------------
 
@@ -381,7 +381,7 @@ class TableEdit:
         }
         try:
             bounds = all_bounds(self.table.builtins, rules_of)
-        except RefusedError as error:
+        except ChainCheckError as error:
             # The kernel checks rule by rule, so it reports the newest rule of the path.
             guilty = max(error.path, key=lambda name: self._appended.get(name, 0))
             raise TransactionError(

@@ -20,7 +20,7 @@ from podwire.emulator.net.stack.netfilter.checks import Bounds, height_of, shape
 from podwire.emulator.net.stack.netfilter.edit import (
     MAX_RULES,
     NO_CHAIN,
-    RefusalError,
+    EditError,
     TableEdit,
     check_size,
 )
@@ -113,7 +113,7 @@ def make_service_chain(
     each = netfilter.shapes.get(wanted.like.kind) or _try(netfilter, table, wanted.like)
     references = dict.fromkeys((*wanted.jumps, *each.jumps), 0)
     if not table.present.keys() >= references.keys():
-        raise RefusalError(NO_CHAIN)
+        raise EditError(NO_CHAIN)
     for jump in wanted.jumps:
         references[jump] += 1
     for jump in each.jumps:

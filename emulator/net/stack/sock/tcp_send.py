@@ -36,7 +36,7 @@ class Recovery(enum.Enum):
 
 
 # Something to send: its sequence number, its payload, the flags FIN and PSH, and its gso_size.
-Piece = tuple[int, bytes, int, int]
+Chunk = tuple[int, bytes, int, int]
 
 
 class Sender:
@@ -108,8 +108,8 @@ class Sender:
         """The largest payload of one packet changed (SYN options, PMTU)."""
         self.mss = mss
         self.cc.set_mss(mss)
-        pieces = min(GSO_MAX_SEGMENTS, GSO_MAX_BYTES // (mss + GSO_SEGMENT_HEADERS))
-        self.gso_bytes = max(1, pieces) * mss
+        chunks = min(GSO_MAX_SEGMENTS, GSO_MAX_BYTES // (mss + GSO_SEGMENT_HEADERS))
+        self.gso_bytes = max(1, chunks) * mss
 
     @property
     def end(self) -> int:
@@ -303,27 +303,27 @@ class Sender:
 
     # -- what goes out -----------------------------------------------------------------------
 
-    def poll(self, now: float) -> list[Piece]:
+    def poll(self, now: float) -> list[Chunk]:
         """Return what may be sent now; arms the retransmission or persist timer."""
-        pieces: list[Piece] = []
+        chunks: list[Chunk] = []
         last = self.last
         if self._sent_at is not None and self.una == self.nxt < last:
             if now - self._sent_at > self.rtt.rto():
                 self.cc.on_idle()
             self._sent_at = None
         if self.rexmit < self.lost_end or self._force_one:
-            self._poll_lost(pieces)
+            self._poll_lost(chunks)
         if self.nxt < last:
-            self._poll_new(pieces, last, now)
-        if pieces:
+            self._poll_new(chunks, last, now)
+        if chunks:
             self._sent_at = now
         if self.rto_at is None and self.una < last:
             # With nothing in flight this is the persist timer (zero or silly window).
             self.rto_at = now + self.rtt.rto()
-        return pieces
+        return chunks
 
-    def _poll_lost(self, pieces: list[Piece]) -> None:
-        room = self.cc.cwnd - self.pipe()
+    def _poll_lost(self, chunks: list[Chunk]) -> None:
+        cwnd_left = self.cc.cwnd - self.pipe()
         while self.rexmit < self.lost_end:
             gap = self.sacked.next_gap(self.rexmit, self.lost_end)
             if gap is None:
@@ -331,33 +331,33 @@ class Sender:
                 break
             start, stop = gap
             size = min(stop - start, self.gso_bytes)
-            if size > room:
-                size = room // self.mss * self.mss
+            if size > cwnd_left:
+                size = cwnd_left // self.mss * self.mss
                 if size <= 0:
                     if not self._force_one:
                         break
                     size = min(stop - start, self.mss)
             self._force_one = False
-            pieces.append(self._piece(start, start + size))
+            chunks.append(self._chunk(start, start + size))
             self.retransmits += -(-size // self.mss)
             self.rexmit = start + size
-            room -= size
+            cwnd_left -= size
         self._force_one = False
 
-    def _poll_new(self, pieces: list[Piece], last: int, now: float) -> None:
+    def _poll_new(self, chunks: list[Chunk], last: int, now: float) -> None:
         mss = self.mss
         end = last - self.fin_queued
         usable = self.una + self.window - self.nxt
-        room = self.cc.cwnd - self.pipe()
+        cwnd_left = self.cc.cwnd - self.pipe()
         self._cwnd_limited = False
         while self.nxt < last:
             left = end - self.nxt
-            size = min(left, usable, room, self.gso_bytes)
+            size = min(left, usable, cwnd_left, self.gso_bytes)
             if size < left:
                 if size < mss and not self.push_out:
-                    self._cwnd_limited = room < mss
+                    self._cwnd_limited = cwnd_left < mss
                     # Silly window avoidance: a full segment, or half of the largest window seen.
-                    if room < mss or size <= 0 or size < self.max_window // 2:
+                    if cwnd_left < mss or size <= 0 or size < self.max_window // 2:
                         break
                 elif size > mss:
                     size -= size % mss
@@ -375,16 +375,16 @@ class Sender:
                 stop = last
             if stop == start:
                 break
-            pieces.append(self._piece(start, stop))
+            chunks.append(self._chunk(start, stop))
             self.nxt = stop
             usable -= size
-            room -= size
+            cwnd_left -= size
             self.push_out = False
             if self._rtt_seq is None and self.recovery is Recovery.OPEN:
                 self._rtt_seq = stop
                 self._rtt_at = now
 
-    def _piece(self, start: int, stop: int) -> Piece:
+    def _chunk(self, start: int, stop: int) -> Chunk:
         end = self.end
         data_stop = min(stop, end)
         payload = bytes(memoryview(self.buffer)[start - self.base : data_stop - self.base])

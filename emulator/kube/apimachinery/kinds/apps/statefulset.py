@@ -73,11 +73,11 @@ def _validate(obj: Object) -> list[FieldError]:
         *validate_own_selector(spec, "statefulset"),
         *validate_selected_template(_with_claims(spec), "StatefulSet"),
         *validate_not_negative(spec, "minReadySeconds", "revisionHistoryLimit"),
-        *_validate_ways(spec),
+        *_validate_strategies(spec),
     ]
 
 
-def _validate_ways(spec: Object) -> list[FieldError]:
+def _validate_strategies(spec: Object) -> list[FieldError]:
     """How pods are started, replaced and cleaned up after."""
     out: list[FieldError] = []
     order, strategy = spec.get("podManagementPolicy"), spec.get("updateStrategy") or {}

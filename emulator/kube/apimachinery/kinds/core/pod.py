@@ -167,12 +167,12 @@ def _mutable_removed(spec: Object) -> Object:
     return out
 
 
-def _grace_period_s(obj: Object, asked: int | None) -> int:
+def _grace_period_s(obj: Object, requested: int | None) -> int:
     """0 for a pod that is on no node or has finished."""
     if not dig(obj, "spec", "nodeName") or dig(obj, "status", "phase") in ("Succeeded", "Failed"):
         return 0
     for grace in (
-        asked,
+        requested,
         dig(obj, "metadata", "deletionGracePeriodSeconds"),
         dig(obj, "spec", "terminationGracePeriodSeconds"),
     ):

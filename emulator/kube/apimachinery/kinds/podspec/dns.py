@@ -40,19 +40,19 @@ def validate_dns(spec: Object, field: str) -> list[FieldError]:
             return [fe.required(f"{where}.nameservers", text)]
     servers, searches = items(config, "nameservers"), items(config, "searches")
 
-    def refuse(key: str, values: list[str], text: str) -> None:
+    def reject(key: str, values: list[str], text: str) -> None:
         shown = fe.Text(string_list(values))
         out.append(fe.invalid(f"{where}.{key}", shown, f"must not have more than {text}"))
 
     if len(servers) > _MAX_SERVERS:
-        refuse("nameservers", servers, f"{_MAX_SERVERS} nameservers")
+        reject("nameservers", servers, f"{_MAX_SERVERS} nameservers")
     for i, server in enumerate(servers):
         out += validate_ip(server, f"{where}.nameservers[{i}]")
     if len(searches) > _MAX_SEARCHES:
-        refuse("searches", searches, f"{_MAX_SEARCHES} search paths")
+        reject("searches", searches, f"{_MAX_SEARCHES} search paths")
     if len(" ".join(searches)) > _MAX_SEARCH_CHARS:
         text = f"{_MAX_SEARCH_CHARS} characters (including spaces) in the search list"
-        refuse("searches", searches, text)
+        reject("searches", searches, text)
     for i, search in enumerate(searches):
         if search != ".":
             out += fe.checked(f"{where}.searches[{i}]", search.removesuffix("."), _search_domain)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.netfilter.edit import (
-    RefusalError,
+    EditError,
     TableEdit,
     TransactionError,
     apply_command,
@@ -86,7 +86,7 @@ def run_iptables(
         return CommandResult(1, "", f"{program} {style.version}: {error}\n")
     except TransactionError as error:
         return CommandResult(4, "", f"{program} {style.version}:  {error}\n")
-    except RefusalError as error:
+    except EditError as error:
         return CommandResult(1, "", f"{program}: {error}\n")
 
 

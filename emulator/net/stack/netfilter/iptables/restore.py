@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.netfilter.edit import (
     NO_CHAIN,
-    RefusalError,
+    EditError,
     TableEdit,
     TransactionError,
     apply_command,
@@ -96,7 +96,7 @@ def _steps(reader: _Reader, text: str) -> Iterator[None]:
             raise RestoreError(number, error, 2) from error
         except TransactionError as error:
             raise RestoreError(reader.blame(error), error, 4) from error
-        except RefusalError as error:
+        except EditError as error:
             raise RestoreError(number, error, 1) from error
         if number % LINES_PER_STEP == 0 and reader.may_pause:
             yield
@@ -170,7 +170,7 @@ class _Reader:
         """The file is over: a table without COMMIT changes nothing."""
         if self._edit is not None:
             line = self.line_number
-            raise RestoreError(line, RefusalError(f"COMMIT expected at line {line}"), 1, bare=True)
+            raise RestoreError(line, EditError(f"COMMIT expected at line {line}"), 1, bare=True)
 
     def blame(self, error: TransactionError) -> int:
         """Return the line whose rule the kernel refused."""
@@ -179,7 +179,7 @@ class _Reader:
 
     def _begin(self, line: str) -> None:
         if line[0] != "*":
-            raise RefusalError("")
+            raise EditError("")
         name = line[1:].strip()
         if self._only and name != self._only:
             self._skipping = True
@@ -218,7 +218,7 @@ class _Reader:
             counters = int(found[1]), int(found[2])
         if name in edit.table.builtins:
             if policy not in ("-", "ACCEPT", "DROP"):
-                raise RefusalError("Bad policy name.")
+                raise EditError("Bad policy name.")
         else:
             check_chain_name(name)
         # During a pause, another reader could materialize its endpoint chains.
@@ -281,7 +281,7 @@ class _Reader:
     def _apply(self, edit: TableEdit, command: Command, counters: tuple[int, int]) -> None:
         """Make the change of a command that was read word by word."""
         if command.letter in "LSVhC":
-            raise RefusalError(NO_CHAIN)
+            raise EditError(NO_CHAIN)
         self._note(edit, command.letter, command.chain)
         if command.counters == (0, 0):
             command.counters = counters

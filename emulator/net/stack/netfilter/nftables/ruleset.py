@@ -10,7 +10,7 @@ import enum
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.netfilter.checks import MAX_JUMP_DEPTH
-from podwire.emulator.net.stack.netfilter.nftables.statements import Answer, Balance, Go, Place
+from podwire.emulator.net.stack.netfilter.nftables.statements import Balance, Control, Go, Place
 from podwire.emulator.net.stack.packet import Drop, Packet
 
 if TYPE_CHECKING:
@@ -105,12 +105,12 @@ class Ruleset:
                 outcome = statement.see(packet, at)
                 if outcome is not None:
                     break
-            if outcome is Answer.MISMATCH:
+            if outcome is Control.MISMATCH:
                 continue
             if packet.trace is not None:
                 text = _text(at.table, name, number, rule, outcome)
                 packet.trace.step(self._netns, "hook", text, packet)
-            if outcome is Answer.RETURN:
+            if outcome is Control.RETURN:
                 return None
             if isinstance(outcome, Go):
                 follower = at.table.chains.get(outcome.chain)

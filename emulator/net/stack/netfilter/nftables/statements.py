@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 
-class Answer(enum.Enum):
+class Control(enum.Enum):
     """What a statement says other than a verdict on the packet."""
 
     MISMATCH = enum.auto()
@@ -50,7 +50,7 @@ class Go(NamedTuple):
 
 
 # None: the next statement follows.
-Outcome = Answer | Go | Accept | Drop | None
+Outcome = Control | Go | Accept | Drop | None
 
 
 class Place(NamedTuple):
@@ -88,7 +88,7 @@ class Return(NamedTuple):
         return "return"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
-        return Answer.RETURN
+        return Control.RETURN
 
 
 class Reject(NamedTuple):
@@ -117,7 +117,7 @@ class Address(NamedTuple):
     def see(self, packet: Packet, at: Place) -> Outcome:
         ip = _address(packet, self.field)
         found = any(ip in prefix for prefix in self.prefixes)
-        return Answer.MISMATCH if found is self.inverted else None
+        return Control.MISMATCH if found is self.inverted else None
 
 
 class AddressInSet(NamedTuple):
@@ -132,7 +132,7 @@ class AddressInSet(NamedTuple):
     def see(self, packet: Packet, at: Place) -> Outcome:
         known = at.table.sets.get(self.name)
         if known is None or not known.has(_address(packet, self.field), at.env.clock()):
-            return Answer.MISMATCH
+            return Control.MISMATCH
         return None
 
 
@@ -147,7 +147,7 @@ class RememberSource(NamedTuple):
     def see(self, packet: Packet, at: Place) -> Outcome:
         known = at.table.sets.get(self.name)
         if known is None or not known.put(packet.src, at.env.clock()):
-            return Answer.MISMATCH
+            return Control.MISMATCH
         return None
 
 
@@ -161,7 +161,7 @@ class LocalAddress(NamedTuple):
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         kind = at.env.view.address_type(_address(packet, self.field))
-        return None if kind is AddressType.LOCAL else Answer.MISMATCH
+        return None if kind is AddressType.LOCAL else Control.MISMATCH
 
 
 class NewConnection(NamedTuple):
@@ -171,7 +171,7 @@ class NewConnection(NamedTuple):
         return "ct state new"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
-        return None if ct_state(packet) == CT_NEW else Answer.MISMATCH
+        return None if ct_state(packet) == CT_NEW else Control.MISMATCH
 
 
 class Lookup(NamedTuple):
@@ -191,7 +191,7 @@ class Lookup(NamedTuple):
         found = at.table.maps.get(self.name)
         key = (packet.dst if self.has_address else 0, packet.proto, packet.dport)
         element = found.elements.get(key) if found is not None else None
-        return Answer.MISMATCH if element is None else element.verdict.see(packet, at)
+        return Control.MISMATCH if element is None else element.verdict.see(packet, at)
 
 
 class Balance(NamedTuple):
@@ -230,7 +230,7 @@ class LacksMark(NamedTuple):
         return f"meta mark & {self.bits:#010x} == 0x00000000"
 
     def see(self, packet: Packet, at: Place) -> Outcome:
-        return Answer.MISMATCH if packet.mark & self.bits else None
+        return Control.MISMATCH if packet.mark & self.bits else None
 
 
 class Dnat(NamedTuple):
@@ -245,7 +245,7 @@ class Dnat(NamedTuple):
 
     def see(self, packet: Packet, at: Place) -> Outcome:
         if packet.proto != self.proto:
-            return Answer.MISMATCH
+            return Control.MISMATCH
         target = DnatTarget(self.ip, self.ip, self.port, self.port)
         return target.compile(at.env)(packet, at.in_dev, at.out_dev)
 
