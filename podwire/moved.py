@@ -11,7 +11,8 @@ _MOVES: Final = (
     (
         "emulator.runtime",
         "emulator.base",
-        "clock rng ticks notes notices single_error stretches usage interrupts open_files",
+        "clock rng ticks notes>rate_limited_warnings notices single_error stretches>stalls usage "
+        "interrupts open_files",
     ),
     ("emulator.runtime", "emulator.host", "role"),
     ("emulator.runtime.core", "emulator.base", "control_frames"),
@@ -42,7 +43,11 @@ _MOVES: Final = (
         "emulator.net.udp",
         "underlay underlay_socket held_ports sniffers real_mtu",
     ),
-    ("emulator.runtime", "emulator.host.sockets", "control guard health listener own_servers core"),
+    (
+        "emulator.runtime",
+        "emulator.host.sockets",
+        "control guard>peer_uid health listener own_servers core",
+    ),
     ("emulator", "emulator.host", "linux oci"),
     ("emulator", "emulator.kube", "apimachinery kubeclient>client"),
     ("emulator", "emulator.userland", "shell dns images nginx redis ingress workloads"),
@@ -104,6 +109,17 @@ _MOVES: Final = (
 
 # The same for modules that moved after their package; the old package has its current name.
 _GROUPED: Final = (
+    (
+        "emulator.host.linux",
+        "emulator.host.linux",
+        "twins>host_namespaces cable>host_link wires>link_device processor_groups>cgroups",
+    ),
+    (
+        "emulator.host.sockets.core",
+        "emulator.host.sockets.core",
+        "guard>peer_uid refusal>rejection",
+    ),
+    ("emulator.kube.client", "emulator.kube.client", "answers>responses"),
     ("agents.node", "agents.node.control", "observe probes joined_programs"),
     ("emulator.net.stack.flow_cache", "emulator.net.stack.flow_cache.ipv4", "echo entry outer"),
     ("agents.bird.core.filters", "agents.bird.core.routes", "cache>filter_cache"),

@@ -33,9 +33,9 @@ from podwire.agents.apiserver.storage.worker_pool import WorkerPool
 from podwire.emulator.base.eras import Build
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.notices import ETCD
-from podwire.emulator.host.sockets.guard import FOR_ALL
 from podwire.emulator.host.sockets.listener import BACKLOG, UNIX_BACKLOG, listen_tcp
 from podwire.emulator.host.sockets.own_servers import OwnServers
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.kube.apimachinery.kinds.apiextensions.customresourcedefinition import (
     KIND as CUSTOM_RESOURCE_DEFINITION,
 )

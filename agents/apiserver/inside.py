@@ -17,8 +17,8 @@ from podwire.agents.apiserver.protocol.request import Request
 from podwire.agents.apiserver.storage.selection import Selection, select
 from podwire.emulator.kube.apimachinery.convert import from_storage
 from podwire.emulator.kube.apimachinery.status import StatusError, expired
-from podwire.emulator.kube.client.answers import WatchEvent
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.responses import WatchEvent
 from podwire.emulator.kube.client.rest import (
     LIST_PAGE,
     REQUEST_TIMEOUT_S,

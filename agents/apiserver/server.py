@@ -18,7 +18,7 @@ from podwire.agents.apiserver.protocol.negotiate import accepted, indent, respon
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.open_files import is_exhausted
-from podwire.emulator.base.stretches import Measured, StepClock
+from podwire.emulator.base.stalls import Measured, StepClock
 from podwire.emulator.kube.apimachinery.kinds.core.binding import KIND as BINDING
 from podwire.emulator.kube.apimachinery.lifecycle import new_uid
 from podwire.emulator.kube.apimachinery.objects import sub

@@ -21,7 +21,7 @@ from podwire.agents.bird.core.monitoring.bfd import (
 )
 from podwire.agents.bird.ctl.core.show_daemon import BfdRow
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import FOR_ALL
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.udp.held_ports import HeldPorts
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.bird.core.events import Event
-    from podwire.emulator.host.sockets.guard import PeerUidCheck, Senders
+    from podwire.emulator.host.sockets.peer_uid import PeerUidCheck, Senders
 
 # RFC 5881 §5: the TTL packets are sent with; over one hop others are not accepted.
 TTL: Final = 255

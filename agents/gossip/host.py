@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.host.sockets.guard import FOR_ALL, PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.udp.held_ports import HeldPorts
 

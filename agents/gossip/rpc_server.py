@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.serf.log import log_line
-from podwire.emulator.base.notes import RateLimitedWarnings
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.base.eras import KubeletBehavior, Tools
-    from podwire.emulator.host.linux.twins import HostNamespaces
+    from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
 
 KUBELET_PORT: Final = 10250

@@ -31,10 +31,10 @@ from podwire.agents.kubelet.core.real_pods import (
 from podwire.agents.kubelet.program_streams import Streams
 from podwire.agents.kubelet.volume_folders import folder_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
 from podwire.emulator.host.linux.image_roots import Bind
 from podwire.emulator.host.linux.leftovers import kill_all_in
-from podwire.emulator.host.linux.processor_groups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.runner_client import NoNamespacesError, RunnerError
 from podwire.emulator.host.linux.trials import read_machine
 from podwire.emulator.host.linux.usage import need_more_than, used_by
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.api.exec_stream import Window
     from podwire.agents.kubelet.config import KubeletConfig
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
-    from podwire.emulator.host.linux.twins import HostNamespaces, Started
+    from podwire.emulator.host.linux.host_namespaces import HostNamespaces, Started
     from podwire.emulator.userland.workloads.context import ByteSink
     from podwire.emulator.userland.workloads.image import Image
     from podwire.emulator.userland.workloads.registry import ImageRegistry

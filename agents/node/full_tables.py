@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.notes import RateLimitedWarnings
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 
 if TYPE_CHECKING:
     import logging

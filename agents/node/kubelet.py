@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.links import Links
     from podwire.agents.node.route_notices import RouteNotices
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.host.linux.twins import HostNamespaces
+    from podwire.emulator.host.linux.host_namespaces import HostNamespaces
 
 
 def node_annotations(pods: NodeNetwork, links: Links, routes: RouteNotices) -> dict[str, str]:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import NodeNetwork
-    from podwire.emulator.host.linux.twins import HostNamespaces
+    from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -222,7 +222,7 @@ class Services:
     def host_namespaces(self) -> HostNamespaces:
         """Return the host network namespaces of real programs, which few nodes have."""
         if self._host_namespaces is None:
-            from podwire.emulator.host.linux.twins import HostNamespaces
+            from podwire.emulator.host.linux.host_namespaces import HostNamespaces
 
             self._host_namespaces = HostNamespaces(self._kernel, self._env.child("programs").log)
         return self._host_namespaces

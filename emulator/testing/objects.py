@@ -11,8 +11,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.base.files.yamltext import load_yaml
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.answers import json_object, status_error
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.responses import json_object, status_error
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (
     Kind,
     find,

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.guard import PeerUidCheck
+    from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
 # Connections that wait in the kernel to be accepted.
 BACKLOG = 1024

@@ -16,7 +16,7 @@ import socket
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.host.sockets.guard import PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.emulator.net.stack.devices.underlay import Underlay
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel

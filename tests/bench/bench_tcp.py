@@ -18,7 +18,7 @@ import sys
 import time
 from typing import TYPE_CHECKING
 
-from podwire.emulator.host.sockets.guard import PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.ip.fib import Route

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.host.linux.calls import MS_BIND, MS_REC
+from podwire.emulator.host.linux.host_namespaces import HostNamespaces
 from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
-from podwire.emulator.host.linux.twins import HostNamespaces
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.joined_programs import skip_without_namespaces
 

@@ -18,7 +18,7 @@ CHECKED = (
     "emulator/net/stack/**/*.py",
     "emulator/net/sim/segment.py",
     "emulator/net/udp/*.py",
-    "emulator/host/linux/cable.py",
+    "emulator/host/linux/host_link.py",
     "emulator/host/linux/core/frames.py",
     "emulator/userland/shell/commands/net/*.py",
     "emulator/testing/capturing.py",

@@ -16,8 +16,8 @@ from podwire.agents.bird.core.monitoring.mrt import table_dump
 from podwire.agents.bird.ctl.core.engine import Engine, Session
 from podwire.agents.bird.ctl.core.reply import TOO_LONG, Dialect, final, frame
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import FOR_ALL, PeerUidCheck
 from podwire.emulator.host.sockets.listener import BACKLOG
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
 
 if TYPE_CHECKING:
     import logging

@@ -12,10 +12,10 @@ from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.agents.controllers.shared.service_pods import LABEL_INDEX, by_label
 from podwire.emulator.kube.apimachinery.labels import SelectorError, parse
 from podwire.emulator.kube.apimachinery.objects import namespace_of
-from podwire.emulator.kube.client.answers import json_object, status_error
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import is_deleting, key_of, labels_of, object_reference
 from podwire.emulator.kube.client.resource import HORIZONTALPODAUTOSCALERS, PODMETRICS, PODS
+from podwire.emulator.kube.client.responses import json_object, status_error
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext

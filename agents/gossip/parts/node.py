@@ -40,7 +40,7 @@ from podwire.agents.gossip.parts.traffic import CHECK_S, TunnelTraffic
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.notes import RateLimitedWarnings
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 

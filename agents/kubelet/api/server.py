@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.meter import Meter
     from podwire.agents.kubelet.worker import PodWorker
     from podwire.emulator.base.clock import Clock
-    from podwire.emulator.host.sockets.guard import GuardedSocket, PeerUidCheck
+    from podwire.emulator.host.sockets.peer_uid import GuardedSocket, PeerUidCheck
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.workloads.context import ByteSink
 

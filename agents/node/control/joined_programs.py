@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
-    from podwire.emulator.host.linux.twins import HostNamespace, HostNamespaces
+    from podwire.emulator.host.linux.host_namespaces import HostNamespace, HostNamespaces
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs

@@ -12,8 +12,8 @@ import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.files.kept_file import KeptFile
-from podwire.emulator.host.sockets.guard import FOR_ALL, PeerUidCheck
 from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL, PeerUidCheck
 
 if TYPE_CHECKING:
     import logging

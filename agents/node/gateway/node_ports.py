@@ -12,7 +12,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final, cast
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 from podwire.emulator.net.aio.relay import Relays
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.node.core.published import PublishedPort
     from podwire.agents.node.gateway.early_ports import EarlyPorts
-    from podwire.emulator.host.sockets.guard import Senders
+    from podwire.emulator.host.sockets.peer_uid import Senders
     from podwire.emulator.net.aio.stack import StackNetwork
 
     Listener = asyncio.AbstractServer | asyncio.DatagramTransport

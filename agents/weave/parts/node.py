@@ -42,7 +42,7 @@ from podwire.agents.weave.parts.policies import LAYOUT
 from podwire.agents.weave.takeover import Takeover
 from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
-from podwire.emulator.base.notes import RateLimitedWarnings
+from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.aio.stack_http import StackSite
 from podwire.emulator.net.topology import mac_of

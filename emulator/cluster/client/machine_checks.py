@@ -27,9 +27,9 @@ from podwire.emulator.cluster.spec.plan import (
 )
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.host.linux import trials, user_namespace
+from podwire.emulator.host.linux.cgroups import delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
-from podwire.emulator.host.linux.processor_groups import delegated_group
-from podwire.emulator.host.linux.wires import TUN_DEVICE
+from podwire.emulator.host.linux.link_device import TUN_DEVICE
 from podwire.emulator.net.wire import vxlan
 
 if TYPE_CHECKING:

@@ -15,8 +15,8 @@ from podwire.emulator.cluster.state.credentials import (
     SCHEDULER,
     Credentials,
 )
-from podwire.emulator.host.sockets.guard import FOR_ALL
 from podwire.emulator.host.sockets.listener import BACKLOG, UnixListener, listen_tcp
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.net.addr import format_ip
 

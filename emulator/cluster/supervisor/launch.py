@@ -29,8 +29,8 @@ from podwire.emulator.cluster.state.stored import (
 from podwire.emulator.cluster.supervisor.helper import Helper
 from podwire.emulator.cluster.supervisor.process import set_up_log
 from podwire.emulator.cluster.supervisor.zygote import start_zygote
-from podwire.emulator.host.sockets.guard import FOR_ALL
 from podwire.emulator.host.sockets.listener import listen_tcp
+from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:

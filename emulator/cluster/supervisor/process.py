@@ -20,7 +20,7 @@ from podwire.emulator.base.open_files import AcceptFailures, raise_limit
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.cluster.state.log_file import LogFile
 from podwire.emulator.host.role import RoleEnv
-from podwire.emulator.host.sockets.guard import PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine

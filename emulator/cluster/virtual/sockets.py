@@ -12,7 +12,7 @@ import struct
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.host.sockets.guard import PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -47,7 +47,7 @@ import sys
 import time
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from podwire.emulator.host.linux import calls, wires
+from podwire.emulator.host.linux import calls, link_device
 from podwire.emulator.host.linux.containers import ALL, Program, make_root, start
 from podwire.emulator.host.linux.leftovers import end_programs
 from podwire.emulator.host.linux.pause import start_pause
@@ -124,9 +124,9 @@ class Runner:
         """Make a pod's or node's namespaces, and the cable to the emulated side."""
         calls.unshare(calls.NEWNET | calls.NEWUTS | calls.NEWIPC)
         try:
-            link_fd = wires.open_device(interface["name"])
+            link_fd = link_device.open_device(interface["name"])
             try:
-                wires.set_up(interface)
+                link_device.set_up(interface)
                 socket.sethostname(hostname)
                 made = self.sandboxes[name] = Sandbox(interface)
             except BaseException:
@@ -142,7 +142,7 @@ class Runner:
         made = self.sandboxes[name]
         calls.setns(made.namespaces["net"], calls.NEWNET)
         try:
-            wires.follow(made.interface, interface)
+            link_device.follow(made.interface, interface)
             made.interface = interface
             return {}, []
         finally:

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.emulator.host.linux import calls, wires
+from podwire.emulator.host.linux import calls, link_device
 from podwire.emulator.host.linux.core.remedies import Machine
 
 if TYPE_CHECKING:
@@ -79,13 +79,13 @@ def use_user_namespace(more: int = 0) -> None:
 def use_tap() -> None:
     """Make a TAP device in a new network namespace."""
     use_user_namespace(calls.NEWNET)
-    wires.open_tap("eth0")
+    link_device.open_tap("eth0")
 
 
 def use_veth() -> None:
     """Make the cable that needs no device file."""
     use_user_namespace(calls.NEWNET)
-    wires.open_veth("eth0")
+    link_device.open_veth("eth0")
 
 
 def use_overlay(folder: str) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.control_frames import MAX_UNIX_PATH
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.host.sockets.guard import PeerUidCheck
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -9,13 +9,13 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, TypeVar
 
-from podwire.emulator.host.sockets.guard import name_of
+from podwire.emulator.host.sockets.peer_uid import name_of
 
 if TYPE_CHECKING:
     import ssl as ssl_module
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.guard import PeerUidCheck
+    from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
     P = TypeVar("P", bound=asyncio.BaseProtocol)
 

@@ -4,7 +4,6 @@
 only add keys to a ``WorkQueue``, from which a ``Controller`` reconciles them.
 """
 
-from podwire.emulator.kube.client.answers import WatchEvent
 from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.controller import Controller
@@ -12,6 +11,7 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import Informer, SharedInformers
 from podwire.emulator.kube.client.resource import Resource
+from podwire.emulator.kube.client.responses import WatchEvent
 from podwire.emulator.kube.client.rest import ObjectList, RawResponse, RestClient
 from podwire.emulator.kube.client.store import Lister
 from podwire.emulator.kube.client.workqueue import QueueShutDownError, WorkQueue

@@ -16,8 +16,8 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
-    from podwire.emulator.kube.client.answers import WatchEvent
     from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.responses import WatchEvent
     from podwire.emulator.kube.client.rest import RestClient
 
 # Batches (one socket read each) between the watch's reader and the store.

@@ -11,15 +11,15 @@ import aiohttp
 from podwire.emulator.base.notices import reason_of
 from podwire.emulator.base.rng import real_rng
 from podwire.emulator.kube.apimachinery.objects import dump_json, name_of, namespace_of
-from podwire.emulator.kube.client.answers import (
+from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import EVENTS
+from podwire.emulator.kube.client.responses import (
     WatchEvent,
     json_object,
     status_error,
     watch_event,
 )
-from podwire.emulator.kube.client.backoff import Backoff, BackoffPolicy
-from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
-from podwire.emulator.kube.client.resource import EVENTS
 from podwire.emulator.net.aio.host_network import HostNetwork
 from podwire.emulator.net.aio.stack_http import StackConnector
 

@@ -26,7 +26,7 @@ from podwire.emulator.net.udp.underlay_socket import UnderlaySocket
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from podwire.emulator.host.sockets.guard import PeerUidCheck, Senders
+    from podwire.emulator.host.sockets.peer_uid import PeerUidCheck, Senders
     from podwire.emulator.net.aio.kernel_driver import TimedKernel
     from podwire.emulator.net.link import Address, LinkDevice
     from podwire.emulator.net.stack.devices.underlay import Egress

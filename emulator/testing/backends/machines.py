@@ -16,8 +16,8 @@ from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.client.tracing import trace
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
-from podwire.emulator.kube.client.answers import status_error
 from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.kube.client.responses import status_error
 from podwire.emulator.testing.capturing import capture
 from podwire.emulator.testing.commands import run_in_pod, run_on_node
 

@@ -15,7 +15,7 @@ from podwire.agents.apiserver.protocol.negotiate import JSON, Accepted
 from podwire.agents.apiserver.storage.entries import Entry
 from podwire.agents.apiserver.storage.selection import PART_BYTES, PART_OBJECTS, in_parts, select
 from podwire.agents.apiserver.storage.worker_pool import SMALL_BYTES, WorkerPool
-from podwire.emulator.base.stretches import Measured, StepClock
+from podwire.emulator.base.stalls import Measured, StepClock
 from podwire.emulator.kube.apimachinery.kinds.core.pod import KIND as POD
 
 if TYPE_CHECKING:

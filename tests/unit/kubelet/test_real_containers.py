@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     import pytest
 
-    from podwire.emulator.host.linux.twins import HostNamespaces
+    from podwire.emulator.host.linux.host_namespaces import HostNamespaces
 
 
 def containers(folder: Path) -> RealContainers:

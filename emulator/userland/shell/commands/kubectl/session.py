@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.client.answers import json_object, status_error
+from podwire.emulator.kube.client.responses import json_object, status_error
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.userland.shell.commands.kubectl.core import kubeconfig
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import (

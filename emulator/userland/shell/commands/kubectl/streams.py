@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 import aiohttp
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.client.answers import status_error
 from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.responses import status_error
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux.core.interface import interface_of
-from podwire.emulator.host.linux.link_fd import HostLink
+from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.host.linux.runner_client import RunnerClient, RunnerError
 
 if TYPE_CHECKING:
@@ -106,7 +106,7 @@ class HostNamespaces:
                 raise
             self._runner = runner
         try:
-            _, (link_fd, network) = await self._runner.request(
+            _, (link_fd, network) = await self._runner.call(
                 "sandbox", name=ns.name, hostname=hostname, interface=interface.message()
             )
         except RunnerError as error:
@@ -133,7 +133,7 @@ class HostNamespaces:
         """Start a program: ``run`` and ``exec`` of the runner; raises RunnerError."""
         if self._runner is None:
             raise RunnerError(0, "the runner of real programs has exited")
-        response, descriptors = await self._runner.request(operation, streams, **fields)
+        response, descriptors = await self._runner.call(operation, streams, **fields)
         ended = self._exit_of(response["pid"])
         ended.add_done_callback(lambda _: self._exits.pop(response["pid"], None))
         terminal = descriptors[0] if descriptors else -1

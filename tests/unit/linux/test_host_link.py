@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.host.linux.cable import HostLink
 from podwire.emulator.host.linux.core.frames import HEADER, PLAIN, START, ethernet_header
 from podwire.emulator.host.linux.core.interface import interface_of
+from podwire.emulator.host.linux.host_link import HostLink
 from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel

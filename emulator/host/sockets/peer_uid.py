@@ -19,7 +19,7 @@ import time
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.host.sockets.core.guard import (
+from podwire.emulator.host.sockets.core.peer_uid import (
     MAX_REPORTED,
     ROOT,
     Reports,

@@ -10,8 +10,8 @@ import msgpack
 import pytest
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.host.sockets import guard as shell
-from podwire.emulator.host.sockets.core.guard import (
+from podwire.emulator.host.sockets import peer_uid as shell
+from podwire.emulator.host.sockets.core.peer_uid import (
     MAX_REPORTED,
     REMEMBER_S,
     REPORT_INTERVAL_S,
@@ -21,10 +21,10 @@ from podwire.emulator.host.sockets.core.guard import (
     authorize_connection,
     authorize_sender,
 )
-from podwire.emulator.host.sockets.core.refusal import MAX_REQUEST, Refusal
-from podwire.emulator.host.sockets.guard import PeerUidCheck, endpoint
+from podwire.emulator.host.sockets.core.rejection import MAX_REQUEST, Refusal
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.own_servers import OwnServers
+from podwire.emulator.host.sockets.peer_uid import PeerUidCheck, endpoint
 from podwire.emulator.net.wire.sock_diag import ESTABLISHED, LISTEN, SocketRecord
 from podwire.etcd.core.http2 import frames, hpack
 from tests.support.waiting import until

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from podwire.emulator.base.notes import MAX_WARNINGS, REPEAT_S, SHOW_S, RateLimitedWarnings
+from podwire.emulator.base.rate_limited_warnings import (
+    MAX_WARNINGS,
+    REPEAT_S,
+    SHOW_S,
+    RateLimitedWarnings,
+)
 
 
 def test_a_problem_is_logged_once_a_minute_and_shown_until_it_is_over() -> None:

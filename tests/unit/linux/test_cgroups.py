@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.emulator.host.linux.processor_groups import REST, CpuCgroups, delegated_group
+from podwire.emulator.host.linux.cgroups import REST, CpuCgroups, delegated_group
 
 if TYPE_CHECKING:
     from pathlib import Path
