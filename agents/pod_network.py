@@ -246,8 +246,7 @@ class Machine:
     # Connects clients of the API server and of etcd: ``RestClient(…, network=machine.servers)``.
     # Their packets cross the node's network, so link faults and firewalls apply to them.
     servers: ServerNetwork | None = None
-    # The node's link faults (``podwire cut``); needed only for host sockets.  None in
-    # virtual time, where nodes have no such sockets.
+    # The node's link faults (``podwire cut``); needed only for host sockets.
     links: Links | None = None
     renew_pods: Callable[[Iterable[str]], None] = lambda sandbox_ids: None
     # Maps the emulated address of a machine that has sent packets to its real address.

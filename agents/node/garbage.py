@@ -59,10 +59,10 @@ class Thresholds:
 _THRESHOLDS: Final = Thresholds()
 
 
-def collect_by_need(*, in_crowd: bool = False) -> None:
-    """From now on.  What a node ``in_crowd`` makes at first is for the others, and stays."""
+def collect_by_need(*, in_large_cluster: bool = False) -> None:
+    """Start collecting.  In a large cluster, a node's first objects are long-lived peer state."""
     _THRESHOLDS.begin_anew()
-    if in_crowd:
+    if in_large_cluster:
         gc.set_threshold(MOST_OBJECTS, 0, 0)
     gc.callbacks.append(_THRESHOLDS)
 

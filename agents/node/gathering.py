@@ -1,8 +1,7 @@
-"""Lets a node that starts with many others learn of them all at once.
+"""The startup barrier of a large cluster, after which each node discovers its peers once.
 
-One by one, each of N nodes would wake for each other one: that is most of a large cluster's start.
-So it becomes ready alone, and the supervisor says when all are
-(``cluster/supervisor/starting.py``).
+Otherwise each of N nodes would wake up for every other node, which dominates the start.  A node
+becomes ready alone, and the supervisor ends the barrier (``cluster/supervisor/starting.py``).
 """
 
 from __future__ import annotations
@@ -15,8 +14,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 
-class Gathering:
-    """What the daemons of one node wait for before they read the other nodes."""
+class StartupBarrier:
+    """Delays the peer discovery of one node's daemons."""
 
     def __init__(self, *, is_over: bool) -> None:
         self._is_over = asyncio.Event()
@@ -27,7 +26,7 @@ class Gathering:
 
     @contextlib.asynccontextmanager
     async def reading_nodes(self) -> AsyncIterator[None]:
-        """Wait until all are there; the block reads them."""
+        """Wait until all nodes have started; the block then reads their state."""
         self._readers += 1
         self._have_read.clear()
         try:
@@ -39,7 +38,7 @@ class Gathering:
                 self._have_read.set()
 
     async def end(self) -> None:
-        """All are there; returns when the daemons have read them."""
+        """End the barrier, and return when the daemons have read the other nodes."""
         self._is_over.set()
         if self._readers:
             await self._have_read.wait()

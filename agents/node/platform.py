@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.gathering import Gathering
+    from podwire.agents.node.gathering import StartupBarrier
     from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv
@@ -46,7 +46,9 @@ class Platform(Protocol):
     ) -> LinkTransport:
         """Create the transport between the node's NIC and the other machines."""
 
-    async def find_peers(self, own: UnderlayEntry, report: OnChange, barrier: Gathering) -> None:
+    async def find_peers(
+        self, own: UnderlayEntry, report: OnChange, barrier: StartupBarrier
+    ) -> None:
         """Advertise the node's underlay address, and report those of the other machines."""
 
     def daemon_sockets(self, network: StackNetwork) -> StackNetwork:
@@ -87,7 +89,9 @@ class ProcessPlatform:
             is_local_peer=config.is_node if config.has_local_peers else None,
         )
 
-    async def find_peers(self, own: UnderlayEntry, report: OnChange, barrier: Gathering) -> None:
+    async def find_peers(
+        self, own: UnderlayEntry, report: OnChange, barrier: StartupBarrier
+    ) -> None:
         """See ``Platform``.  The requests use the host's network, so link faults do not apply."""
         config, env = self._config, self._env
         async with EtcdClient(

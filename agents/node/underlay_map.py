@@ -114,7 +114,7 @@ class UnderlayMap:
         log: logging.Logger,
         reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext,
     ) -> None:
-        """For ``reading_nodes`` see ``Gathering``."""
+        """For ``reading_nodes`` see ``StartupBarrier``."""
         self._reading_nodes = reading_nodes
         self._client = client
         self._own = own

@@ -10,7 +10,7 @@ from podwire.agents.node.gateway.early_ports import EarlyPorts
 from podwire.agents.node.gateway.host_ports import HostPorts
 from podwire.agents.node.gateway.node_ports import NodePorts
 from podwire.agents.node.gateway.stack import GatewayStack
-from podwire.agents.node.gathering import Gathering
+from podwire.agents.node.gathering import StartupBarrier
 from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
 from podwire.agents.node.underlay_map import UnderlayEntry
@@ -48,7 +48,7 @@ class Uplink:
         self.peers: Peers = Peers(config, env, self.transport, self.links, own)
         # Also receives the changes of peers.
         self.on_peers: OnChange = lambda up, removed: None
-        self.barrier = Gathering(is_over=not env.gathers)
+        self.barrier = StartupBarrier(is_over=not env.gathers)
         hosts = {config.name: [format_ip(config.ip)]}
         self.network = StackNetwork(kernel.root, asyncio.get_running_loop(), hosts=hosts)
         # For the clients of the API server and etcd.

@@ -13,11 +13,11 @@ from podwire.agents.bird.emulated_tcp import EmulatedTcp
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.faults import Impairment
-from podwire.emulator.net.sim.segment import Segment
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 from podwire.emulator.net.stack.kernel import Kernel
 from tests.support.bgp_speakers import bgp, speaker_config
+from tests.support.plugged_kernels import Segment
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.underlay import Underlay

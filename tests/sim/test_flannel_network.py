@@ -18,7 +18,6 @@ from podwire.agents.kubeproxy.iptables import IptablesProxier
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.sim.fabric import LinkQuality
-from podwire.emulator.net.sim.segment import Segment
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.kernel import Kernel
@@ -26,6 +25,7 @@ from podwire.emulator.net.stack.records import NeighState
 from podwire.etcd.client import EtcdClient
 from podwire.etcd.server.config import EtcdConfig
 from podwire.etcd.server.daemon import run_etcd
+from tests.support.plugged_kernels import Segment
 
 ETCD = "172.17.4.51"
 LINK = Prefix.parse("172.17.4.0/24")

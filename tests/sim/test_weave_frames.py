@@ -13,11 +13,11 @@ from podwire.agents.weave.daemon import MeshDaemon
 from podwire.agents.weave.node_addresses import NodeAddresses
 from podwire.emulator.net.addr import Prefix, format_mac, parse_ip
 from podwire.emulator.net.aio.stack import StackNetwork
-from podwire.emulator.net.sim.segment import Segment
 from podwire.emulator.net.sim.world import World, simulate
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.wire.vxlan import PORT_LINUX
+from tests.support.plugged_kernels import Segment
 
 if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.events import Event

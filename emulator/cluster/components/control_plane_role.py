@@ -1,4 +1,7 @@
-"""The role controlplane.  Its code is imported in its own process: nodes must not have it."""
+"""Derives the control plane's configuration from a plan, and runs it as a forked process.
+
+The control plane's code is imported after the fork, to keep it out of the nodes' memory.
+"""
 
 from __future__ import annotations
 

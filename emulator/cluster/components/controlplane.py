@@ -1,6 +1,6 @@
-"""The control plane role: API server, scheduler and controllers in one process.
+"""Assembles the control plane, for a process and for virtual time alike.
 
-The latter two reach the API server inside the process; everybody else uses its port.
+The scheduler and the controllers call the API server in-process; all other clients use its port.
 """
 
 from __future__ import annotations

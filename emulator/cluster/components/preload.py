@@ -23,7 +23,7 @@ from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
 from podwire.emulator.base.cpython.tuning import is_enabled
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_role import kubeconfig
-from podwire.emulator.cluster.components.roles import is_crowd, roles_of
+from podwire.emulator.cluster.components.roles import is_large_cluster, roles_of
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.userland.images.table import default_registry
@@ -60,7 +60,7 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Ro
 
     Returns the role of each node, by its name.
     """
-    is_large = is_crowd(len(plan.nodes), os.cpu_count() or 1)
+    is_large = is_large_cluster(len(plan.nodes), os.cpu_count() or 1)
     if plan.is_disposable and not is_large:
         # In a test's small cluster, saving memory would cost a tenth of the start.
         _share_beginning(plan.spec.network)

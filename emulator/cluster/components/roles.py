@@ -1,4 +1,4 @@
-"""The code and configuration of a cluster's nodes."""
+"""Derives the configuration of each node from a plan, and runs nodes as forked processes."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
 
     Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
-# More nodes than this for each processor are a crowd.
+# A cluster is large if it has more nodes than this for each CPU.
 NODES_PER_PROCESSOR: Final = 8
 # A ready node collects no garbage while the others start, each of which takes up to this long.
 START_OF_A_NODE_S: Final = 0.15
-# The nice value of a crowd's nodes: a tenth of the CPU weight of etcd and the control plane.
+# The nice value of nodes in a large cluster: a tenth of the CPU weight of the servers.
 NODE_NICENESS: Final = 10
 
 
@@ -98,28 +98,28 @@ def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Role:
     return functools.partial(_run_node, replace(config, joins_later=joins_later), 0)
 
 
-def is_crowd(nodes: int, processors: int) -> bool:
-    """Whether it pays to import what some nodes need later: less memory, but a later start."""
+def is_large_cluster(nodes: int, processors: int) -> bool:
+    """Return whether to preload rarely used code, which saves memory but delays the start."""
     return nodes > NODES_PER_PROCESSOR * processors
 
 
 def nodes_niceness(nodes: int, processors: int) -> int:
-    """The nice value of a cluster's nodes.
+    """Return the nice value of a cluster's nodes.
 
-    If a hundred nodes start on two processors with normal priority, supervisor, etcd and control
-    plane get a fiftieth of a processor each, though all nodes wait for them.  Events then also
-    reach nodes one by one instead of many at once, which takes twice the processor time.
+    If 100 nodes start on two CPUs with normal priority, the supervisor, etcd and the control plane
+    get 2 % of a CPU each, although all nodes wait for them.  Events then also reach the nodes one
+    by one instead of in batches, which doubles the CPU time.
     """
-    return NODE_NICENESS if is_crowd(nodes, processors) else 0
+    return NODE_NICENESS if is_large_cluster(nodes, processors) else 0
 
 
 async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
     if niceness:
         os.nice(niceness)
-        # It does not take the processor from a server that wakes it.
+        # The node then does not preempt a server that wakes it.
         with contextlib.suppress(OSError):
             os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
-    collect_by_need(in_crowd=env.gathers)
+    collect_by_need(in_large_cluster=env.gathers)
     after_s = len(config.nodes) * START_OF_A_NODE_S if env.gathers else 0.0
     collecting = asyncio.create_task(collect_when_idle(after_s=after_s), name="node.garbage")
     try:

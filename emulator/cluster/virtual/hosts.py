@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Coroutine
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.gathering import Gathering
+    from podwire.agents.node.gathering import StartupBarrier
     from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.control.transport import ControlTransport
@@ -167,7 +167,9 @@ class NodeHost(Component):
             on_unknown_source=on_unknown_source,
         )
 
-    async def find_peers(self, own: UnderlayEntry, report: OnChange, barrier: Gathering) -> None:
+    async def find_peers(
+        self, own: UnderlayEntry, report: OnChange, barrier: StartupBarrier
+    ) -> None:
         """See ``Platform``."""
         await self._site.follow_peers(own, report)
 

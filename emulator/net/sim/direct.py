@@ -1,7 +1,7 @@
 """Sockets of simulated nodes without an emulated kernel between them, for clusters of hundreds.
 
-What nodes tell each other then takes a tenth of the time to compute.  It arrives as always, but no
-firewall, capture or loss of packets is on its way; ``Fabric.sent`` counts it.
+Traffic between the nodes' daemons then takes a tenth of the CPU time.  Firewalls, captures and
+packet loss do not apply to it; ``Fabric.sent`` counts it.
 """
 
 from __future__ import annotations

@@ -6,10 +6,8 @@ import errno
 from functools import partial
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.link import CARRIER_PORT, VXLAN_PORT, LinkCounters, PeerTable
-from podwire.emulator.net.stack.devices.underlay import Underlay
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,33 +25,6 @@ class Segment:
     def __init__(self, world: World) -> None:
         self.world = world
         self.bound: dict[Address, SimTransport] = {}
-        self._plugged: dict[str, tuple[int, Underlay, SimTransport]] = {}
-
-    def plug(self, host: SimHost, kernel: Kernel, ip: int, dev: str = "eth0") -> None:
-        """Run a kernel that has no peer discovery, as a peer of all others that were plugged in."""
-        self.unplug(host)
-        device = kernel.root.device(dev)
-        assert isinstance(device, Underlay)
-        transport = SimTransport(self, host, kernel, device, format_ip(ip))
-        for other_ip, other_device, other in self._plugged.values():
-            transport.set_peer(other_ip, format_ip(other_ip), mac=other_device.mac)
-            other.set_peer(ip, format_ip(ip), mac=device.mac)
-        self._plugged[host.name] = (ip, device, transport)
-        transport.bind()
-
-    def find(self, name: str) -> tuple[int, Kernel] | None:
-        """Return the address and kernel of a host that is plugged in."""
-        found = self._plugged.get(name)
-        return None if found is None else (found[0], found[1].ns.kernel)
-
-    def unplug(self, host: SimHost) -> None:
-        """Disconnect a host and stop its kernel's timers."""
-        if found := self._plugged.pop(host.name, None):
-            found[2].unbind()
-
-    def flush(self, host: SimHost) -> None:
-        """Send the pending packets of a host's kernel immediately."""
-        self._plugged[host.name][2].flush()
 
 
 class SimTransport(PeerTable):

@@ -27,7 +27,7 @@ async def test_a_node_gives_way_before_it_does_anything(monkeypatch: pytest.Monk
 
     monkeypatch.setattr(os, "nice", done.append)
     monkeypatch.setattr(roles, "run_node", run_node)
-    monkeypatch.setattr(roles, "collect_by_need", lambda in_crowd: None)
+    monkeypatch.setattr(roles, "collect_by_need", lambda in_large_cluster: None)
     env = types.SimpleNamespace(gathers=False)
     await roles._run_node("config", 10, env)  # type: ignore[arg-type]
     assert done == [10, ("config", env)]

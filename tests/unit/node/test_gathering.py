@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 
-from podwire.agents.node.gathering import Gathering
+from podwire.agents.node.gathering import StartupBarrier
 
 
 async def test_the_end_waits_for_all_who_read() -> None:
-    gathering, steps = Gathering(is_over=False), []
+    gathering, steps = StartupBarrier(is_over=False), []
 
     async def read(turns: int) -> None:
         async with gathering.reading_nodes():
