@@ -182,7 +182,7 @@ class Kubelet:
                 await self._services.synced.wait()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(FIRST_READY_S):
-                        await self.node.told_ready.wait()
+                        await self.node.reported_ready.wait()
                 self._role.ready(f"kubelet {self.config.node_name} on port {self.server.port}")
         finally:
             await self.server.close()

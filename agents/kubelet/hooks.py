@@ -33,8 +33,10 @@ async def run_hook(
             cause = await _exec(command, container, output)
             if not cause:
                 return ""
-            said = output.data.decode("utf-8", "replace")
-            return f'Exec lifecycle hook ([{" ".join(command)}]) {what} {cause}, message: "{said}"'
+            message = output.data.decode("utf-8", "replace")
+            return (
+                f'Exec lifecycle hook ([{" ".join(command)}]) {what} {cause}, message: "{message}"'
+            )
         case "httpGet":
             request = HttpGet.of(hook.detail, container)
             cause = await _http(request, node, version)

@@ -52,7 +52,7 @@ API_RETRY_MAX_S = 3.0
 
 
 class OwnNode:
-    """Keeps the Node and its Lease; ``told_ready`` is set when the API server has had it Ready."""
+    """Keeps the Node and its Lease; ``reported_ready`` is set once it is reported Ready."""
 
     def __init__(
         self,
@@ -77,8 +77,8 @@ class OwnNode:
         )
         self._nodes.add_handler(self._node_changed)
         self._node: Mapping[str, Any] | None = None
-        self.told_ready = asyncio.Event()
-        self._look_at_node = asyncio.Event()
+        self.reported_ready = asyncio.Event()
+        self._resync_requested = asyncio.Event()
         # A new node has none: most kubelets start there.
         self._has_lease = False
         # The status of the Node's condition Ready that was reported last in the terminal.
@@ -93,9 +93,9 @@ class OwnNode:
         group.create_task(self._nodes.run(), name="kubelet.node")
         group.create_task(self._report_node(), name="kubelet.status")
 
-    def look_again(self) -> None:
+    def resync(self) -> None:
         """Something has changed that the Node's annotations may tell."""
-        self._look_at_node.set()
+        self._resync_requested.set()
 
     async def _until_network_is_ready(self) -> None:
         """Wait a moment for it: a Node that is Ready from the start needs no second report."""
@@ -141,7 +141,7 @@ class OwnNode:
         """Keep the newest Node object; ignore versions older than our last write."""
         if new is not None and resource_version(new) > resource_version(self._node):
             self._node = new
-            self._look_at_node.set()
+            self._resync_requested.set()
         self._report_readiness(new)
 
     def _report_readiness(self, node: Object | None) -> None:
@@ -174,11 +174,11 @@ class OwnNode:
         reported: str | None = "never"
         due_at = 0.0
         while True:
-            self._look_at_node.clear()
+            self._resync_requested.clear()
             not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
             denied = differs(self._config, self._node, not_ready)
             # What the Node is known to say.
-            said = None if denied or now >= due_at else self._config.annotations()
+            annotations = None if denied or now >= due_at else self._config.annotations()
             if not_ready != reported or denied or now >= due_at:
                 try:
                     # Else it was said just now, when the node registered.
@@ -198,13 +198,13 @@ class OwnNode:
                     self._node_event("Normal", "NodeNotReady", text)
                 reported, due_at = not_ready, now + STATUS_REPORT_S
                 if not_ready is None:
-                    self.told_ready.set()
+                    self.reported_ready.set()
             if not_ready is not None:
                 await asyncio.sleep(READY_POLL_S)
                 continue
-            await self._until_news(said, due_at)
+            await self._wait_for_change(annotations, due_at)
 
-    async def _until_news(self, said: Mapping[str, str] | None, due_at: float) -> None:
+    async def _wait_for_change(self, annotations: Mapping[str, str] | None, due_at: float) -> None:
         """Wait until the Node has changed, its network is not as it was, or a report is due."""
         loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
@@ -213,27 +213,31 @@ class OwnNode:
             nonlocal timer
             is_same = False
             try:
-                is_same = complaint_of(self._plugin) is None and self._config.annotations() == said
+                is_same = (
+                    complaint_of(self._plugin) is None and self._config.annotations() == annotations
+                )
             finally:  # after an error too: the task then meets it itself
                 if is_same and self._role.clock.monotonic() < due_at:
                     timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
                 else:
-                    self._look_at_node.set()
+                    self._resync_requested.set()
 
         timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
         try:
-            await self._look_at_node.wait()
+            await self._resync_requested.wait()
         finally:
             timer.cancel()
 
     async def _send_node_status(self) -> None:
         name = self._config.node_name
         self._node = await self._client.get(NODES, "", name)
-        told = {
+        reported = {
             "metadata": {"annotations": annotations_patch(self._config, self._node)},
             "status": self._status(),
         }
-        self._node = await self._client.patch(NODES, "", name, told, "merge", subresource="status")
+        self._node = await self._client.patch(
+            NODES, "", name, reported, "merge", subresource="status"
+        )
 
     async def _renew_lease(self) -> None:
         """Create or renew the node's Lease in kube-node-lease; retry soon after a failure."""

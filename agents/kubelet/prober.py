@@ -31,7 +31,7 @@ STARTING_S: Final = 1.0
 class Prober:
     """Probes one container.
 
-    ``changed`` is called when its record has changed, ``say`` with type, reason and message of an
+    ``changed`` is called on record changes, ``record_event`` with type, reason and message of an
     event, ``stop`` when the container has to be started anew, with the probe's own grace if any.
     """
 
@@ -43,7 +43,7 @@ class Prober:
         version: str,
         *,
         changed: Callable[[], None],
-        say: Callable[[str, str, str], None],
+        record_event: Callable[[str, str, str], None],
         stop: Callable[[int | None], None],
     ) -> None:
         """``network`` is the node's, ``version`` the kubelet's."""
@@ -52,7 +52,7 @@ class Prober:
         self._network = network
         self._version = version
         self._changed = changed
-        self._say = say
+        self._record_event = record_event
         self._stop = stop
 
     async def run(self) -> None:
@@ -66,20 +66,20 @@ class Prober:
             if spec.liveness is not None:
                 group.create_task(self._watch_life("Liveness", spec.liveness))
 
-    async def _probe(self, kind: str, probe: ProbeSpec, *, is_told: bool = True) -> bool:
+    async def _probe(self, kind: str, probe: ProbeSpec, *, report: bool = True) -> bool:
         result = await run_probe(probe, self._container, self._network, self._version)
-        if not result.success and is_told:
-            self._say("Warning", "Unhealthy", texts.unhealthy(kind, result.output))
+        if not result.success and report:
+            self._record_event("Warning", "Unhealthy", texts.unhealthy(kind, result.output))
         return result.success
 
     async def _watch_readiness(self, probe: ProbeSpec) -> None:
         tracker = ProbeTracker(probe, initial=False)
         await asyncio.sleep(probe.initial_delay_s)
-        told_from = asyncio.get_running_loop().time() + STARTING_S
+        report_from = asyncio.get_running_loop().time() + STARTING_S
         wait_s = SECOND_PROBE_S
         while True:
-            is_told = asyncio.get_running_loop().time() >= told_from
-            success = await self._probe("Readiness", probe, is_told=is_told)
+            report = asyncio.get_running_loop().time() >= report_from
+            success = await self._probe("Readiness", probe, report=report)
             if tracker.observe(success):
                 self._state.ready = tracker.result
                 self._changed()
@@ -99,8 +99,10 @@ class Prober:
                 self._changed()
                 return
             if tracker.has_failed():
-                say = texts.liveness_restart if kind == "Liveness" else texts.startup_restart
-                self._say("Normal", "Killing", say(spec.name))
+                record_event = (
+                    texts.liveness_restart if kind == "Liveness" else texts.startup_restart
+                )
+                self._record_event("Normal", "Killing", record_event(spec.name))
                 self._stop(probe.grace_s)
                 return
             await asyncio.sleep(probe.period_s)

@@ -89,19 +89,19 @@ async def _tcp(probe: ProbeSpec, container: Container, node: StackNetwork) -> Pr
 
 async def _grpc(probe: ProbeSpec, container: Container, node: StackNetwork) -> ProbeResult:
     # Few pods have such a probe, and HTTP/2 takes memory.
-    from podwire.agents.kubelet.core.grpc_health import HealthQuestion
+    from podwire.agents.kubelet.core.grpc_health import HealthCall
 
     host = container.sandbox.ip
     port = container.spec.port(probe.detail.get("port"))
     address = join_host_port(host, port)
-    question = HealthQuestion(address, str(probe.detail.get("service") or ""))
+    call = HealthCall(address, str(probe.detail.get("service") or ""))
     writer = None
     try:
         async with asyncio.timeout(probe.timeout_s):
             reader, writer = await node.open_connection(host, port)
-            while question.answer is None:
-                writer.write(question.data_to_send())
-                question.receive_data(await reader.read(READ_BYTES), now=node.loop.time())
+            while call.response is None:
+                writer.write(call.data_to_send())
+                call.receive_data(await reader.read(READ_BYTES), now=node.loop.time())
     except TimeoutError:
         if writer is not None:
             text = f"timeout: health rpc did not complete within {probe.timeout_s:g}s"
@@ -117,7 +117,7 @@ async def _grpc(probe: ProbeSpec, container: Container, node: StackNetwork) -> P
     finally:
         if writer is not None:
             writer.close()
-    return ProbeResult(*question.answer)
+    return ProbeResult(*call.response)
 
 
 async def _exec(probe: ProbeSpec, container: Container) -> ProbeResult:

@@ -24,12 +24,12 @@ async def pull_image(
     pod: PodSpec,
     spec: ContainerSpec,
     state: ContainerRecord,
-    say: Callable[[str, str, str, ContainerSpec | None], None],
+    record_event: Callable[[str, str, str, ContainerSpec | None], None],
     while_wanted: Callable[[Coroutine[Any, Any, PulledImage]], Awaitable[PulledImage | None]],
 ) -> PulledImage | None:
     """Return the image; None if there is none, with the reason in ``state``.
 
-    ``say`` writes an event, ``while_wanted`` ends a pull when its pod is deleted.
+    ``record_event`` writes an event, ``while_wanted`` ends a pull when its pod is deleted.
     """
     events, now = node.config.behavior.events, node.role.clock.time
     name = full_name(spec.image)
@@ -45,39 +45,39 @@ async def pull_image(
     if spec.pull_policy == "Never" and present is None:
         text = f'Container image "{spec.image}" is not present with pull policy of Never'
         state.sync_failed("ErrImageNeverPull", text, now(), node.role.rng.random())
-        say("Warning", "ErrImageNeverPull", text, spec)
+        record_event("Warning", "ErrImageNeverPull", text, spec)
         return None
     if present is not None and spec.pull_policy != "Always":
-        say("Normal", "Pulled", texts.already_present(spec.image), spec)
+        record_event("Normal", "Pulled", texts.already_present(spec.image), spec)
         return present
     began = now()
     try:
         Reference.parse(spec.image)
-        say("Normal", "Pulling", events.pulling.format(image=spec.image), spec)
+        record_event("Normal", "Pulling", events.pulling.format(image=spec.image), spec)
         if node.registry.pulls:
             logins, missing = await node.content.logins(pod)
             if missing:
                 text = texts.no_pull_secrets(missing)
-                say("Warning", "FailedToRetrieveImagePullSecret", text, None)
+                record_event("Warning", "FailedToRetrieveImagePullSecret", text, None)
             pulled = await while_wanted(node.registry.pull(spec.image, logins))
         else:
             pulled = node.registry.resolve(spec.image)
     except UsageError as error:
         state.sync_failed("InvalidImageName", str(error), now(), node.role.rng.random())
-        say("Warning", "InspectFailed", str(error), spec)
+        record_event("Warning", "InspectFailed", str(error), spec)
         return None
     except (ImageNotFoundError, PullError) as error:
         code = "NotFound" if isinstance(error, ImageNotFoundError) else "Unknown"
         cause = f"rpc error: code = {code} desc = {error}"
-        say("Warning", "Failed", texts.pull_failed(spec.image, cause), spec)
-        say("Warning", "Failed", "Error: ErrImagePull", spec)
+        record_event("Warning", "Failed", texts.pull_failed(spec.image, cause), spec)
+        record_event("Warning", "Failed", "Error: ErrImagePull", spec)
         state.pull_failed(cause, now())
         return None
     if pulled is None:
         return None
     node.images[name] = pulled
     took, size = now() - began, pulled.image.size_bytes
-    say("Normal", "Pulled", texts.pulled(events.pulled, spec.image, took, size), spec)
+    record_event("Normal", "Pulled", texts.pulled(events.pulled, spec.image, took, size), spec)
     return pulled
 
 

@@ -22,14 +22,14 @@ from podwire.agents.kubelet.core.real_pods import (
     check_not_root,
     cpu_limit,
     groups_of,
-    host_folder,
+    host_directory,
     memory_limit,
     runs_as_root,
     user_of,
     why_not_started,
 )
 from podwire.agents.kubelet.program_streams import Streams
-from podwire.agents.kubelet.volume_folders import folder_of, let_all_write
+from podwire.agents.kubelet.volume_folders import directory_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.remedies import explain
@@ -67,7 +67,7 @@ NODE_FILES: Final = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 # What an emulated debugging container sees of its target; Linux shows it to real ones by itself.
 TARGET_ROOT: Final = "/proc/1/root"
 # Where the files of containers are on a node.
-FOLDER: Final = "var/lib/containers"
+DIRECTORY: Final = "var/lib/containers"
 # How long a command's output is waited for when it has ended: what it left in the background may
 # keep it open.
 LAST_OUTPUT_S: Final = 1.0
@@ -87,7 +87,7 @@ USERS_GONE: Final = (
     "the image's files belong to subordinate users that the host no longer grants (/etc/subuid, "
     "newuidmap): remove the image with 'podwire images rm' and load it again"
 )
-ROOT_REFUSED: Final = (
+ROOT_FORBIDDEN: Final = (
     "real images cannot run in a cluster started by root, because containers could modify the "
     "host; start the cluster as an ordinary user"
 )
@@ -98,7 +98,7 @@ def real_containers(config: KubeletConfig, log: logging.Logger) -> tuple[ImageRe
     assert config.image_store is not None
     assert config.host_namespaces is not None
     store = ImageStore(config.image_store, names=config.image_names)
-    folder = config.state_dir / FOLDER
+    folder = config.state_dir / DIRECTORY
     made = RealContainers(store, config.host_namespaces, folder, config.host_paths, log)
     if config.image_names is not None:
         return KindRegistry(image_modules(), store), made
@@ -212,7 +212,7 @@ class RealContainer(Container):
 
     async def _start(self) -> None:
         if os.getuid() == 0:
-            raise PodwireError(ROOT_REFUSED)
+            raise PodwireError(ROOT_FORBIDDEN)
         if not self.argv:
             raise PodwireError("no command specified")
         image = self._image
@@ -278,7 +278,7 @@ class RealContainer(Container):
             if path.startswith(TARGET_ROOT):
                 continue
             if volume.host_path:
-                source, below = host_folder(volume.host_path, self._node.host_paths)
+                source, below = host_directory(volume.host_path, self._node.host_paths)
                 below = posixpath.join(below, sub_path.strip("/"))
                 found.append(Bind(source, below, path, read_only))
                 continue
@@ -287,7 +287,7 @@ class RealContainer(Container):
                 let_all_write(folder)
             else:
                 new = self._node.folder / f"{pod}-{id(volume):x}"
-                folder = folder_of(volume, new, self._node.remove)
+                folder = directory_of(volume, new, self._node.remove)
             # As Kubernetes has it, nobody writes to what comes from the API server.
             is_fixed = read_only or volume.is_from_api
             owner = -1 if group is None else group
@@ -299,7 +299,7 @@ class RealContainer(Container):
         assert self._streams is not None
         program, streams = self._program, self._streams
         self.processes.handle_first = self._send
-        stopping = asyncio.create_task(self._stop_when_asked(), name="container.stop")
+        stopping = asyncio.create_task(self._stop_on_request(), name="container.stop")
         limiting = asyncio.create_task(self._limit_memory(), name="container.memory")
         copying = asyncio.create_task(
             streams.copy(self.stdin, self.stdout, self.stderr), name="container.streams"
@@ -376,7 +376,7 @@ class RealContainer(Container):
         if self._streams is not None:
             window.follow(self._streams.resize)
 
-    async def _stop_when_asked(self) -> None:
+    async def _stop_on_request(self) -> None:
         await self.stop.wait()
         self._send((self._image.stop_signal or "TERM").removeprefix("SIG"))
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Stopper:
     """Ends containers of one pod; ``tasks`` are their programs, which whoever started them removes.
 
-    ``say`` writes an event about a container, with its type, reason and message.
+    ``record_event`` writes an event about a container, with its type, reason and message.
     """
 
     def __init__(
@@ -28,15 +28,15 @@ class Stopper:
         node: NodeRuntime,
         containers: Mapping[str, Container],
         tasks: Mapping[str, asyncio.Task[int]],
-        say: Callable[[str, str, str, ContainerSpec], None],
+        record_event: Callable[[str, str, str, ContainerSpec], None],
     ) -> None:
         self._node = node
         self._containers = containers
         self._tasks = tasks
-        self._say = say
+        self._record_event = record_event
         self._waiting: dict[asyncio.Event, None] = {}
 
-    def look_again(self) -> None:
+    def resync(self) -> None:
         """A container has ended, or the grace has changed."""
         for each in self._waiting:
             each.set()
@@ -46,9 +46,9 @@ class Stopper:
         pod: PodSpec,
         names: Iterable[str],
         grace_s: Callable[[], float],
-        turns: Mapping[str, tuple[str, ...]],
+        stop_order: Mapping[str, tuple[str, ...]],
     ) -> None:
-        """End containers and wait until they have; for ``turns`` see ``core.stopping.turns``."""
+        """Stop containers and wait for their exit; see ``core.stopping.stop_order``."""
         now = asyncio.get_running_loop().time
         endings: dict[str, Ending] = {}
         changed = asyncio.Event()
@@ -57,12 +57,12 @@ class Stopper:
             for name in names:
                 container = self._containers[name]
                 hook = container.spec.pre_stop if grace_s() > 0 else None
-                endings[name] = Ending(now(), hook is not None, turns.get(name, ()))
+                endings[name] = Ending(now(), hook is not None, stop_order.get(name, ()))
                 if hook is not None:
                     self._begin_hook(pod, container, endings[name], changed)
             while endings := {name: each for name, each in endings.items() if name in self._tasks}:
                 steps = next_steps(endings, grace_s(), now())
-                for name in steps.tell:
+                for name in steps.terminate:
                     self._containers[name].stop.set()
                 for name in steps.kill:
                     self._tasks[name].cancel()
@@ -86,7 +86,9 @@ class Stopper:
             )
             if failure:
                 node.role.log.info("%s", failure)
-                self._say("Warning", "FailedPreStopHook", "PreStopHook failed", container.spec)
+                self._record_event(
+                    "Warning", "FailedPreStopHook", "PreStopHook failed", container.spec
+                )
             ending.hook_ended_at = asyncio.get_running_loop().time()
             changed.set()
 

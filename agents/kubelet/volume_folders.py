@@ -78,7 +78,7 @@ def let_all_write(folder: Path) -> None:
             folder.chmod(0o777)
 
 
-def folder_of(volume: MemoryFiles, new: Path, remove: Callable[[Path], None]) -> Path:
+def directory_of(volume: MemoryFiles, new: Path, remove: Callable[[Path], None]) -> Path:
     """The folder of a volume; ``new`` is where it is made if it has none yet.
 
     ``remove`` gets it when nobody uses the volume any more.

@@ -18,7 +18,7 @@ from podwire.agents.kubelet.core.record import PodRecord, State
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.status import pod_phase
-from podwire.agents.kubelet.core.stopping import turns
+from podwire.agents.kubelet.core.stopping import stop_order
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.logs import PodLogs, last_output
@@ -78,7 +78,7 @@ class PodWorker:
         before, self.pod = self.pod, pod
         self._follow_images(before)
         self._status.update(pod)
-        self._look_again()
+        self._resync()
 
     def _follow_images(self, before: PodSpec) -> None:
         """Replace the containers whose image was changed."""
@@ -94,11 +94,11 @@ class PodWorker:
     def remove(self) -> None:
         """Stop at once: the object was deleted from the API server."""
         self._removed = True
-        self._look_again()
+        self._resync()
 
-    def _look_again(self) -> None:
+    def _resync(self) -> None:
         self._wake.set()
-        self._stopper.look_again()
+        self._stopper.resync()
 
     def renew_sandbox(self, sandbox_id: str) -> None:
         """Replace this sandbox, whose network is gone, and restart the containers in it."""
@@ -134,7 +134,7 @@ class PodWorker:
             return self._sync_backoff_left_s()
         now = self._now()
         actions = compute_actions(self.pod, self.record, now)
-        if actions.too_late:
+        if actions.deadline_exceeded:
             self.record.ended_early = texts.DEADLINE_EXCEEDED
             self._event("Normal", *texts.DEADLINE_EXCEEDED)
         if actions.finished:
@@ -362,7 +362,7 @@ class PodWorker:
                 self._tasks[each.name].cancel()
         if not self.record.terminating:
             self._notices.container_ended(name, code)
-        self._look_again()
+        self._resync()
 
     def _message(self, container: Container, code: int) -> str:
         """What its status says of its end beside the reason."""
@@ -379,7 +379,7 @@ class PodWorker:
             node.network,
             node.config.behavior.version,
             changed=self._probed,
-            say=lambda kind, reason, message: self._event(kind, reason, message, spec),
+            record_event=lambda kind, reason, message: self._event(kind, reason, message, spec),
             stop=lambda grace_s: self._stop_one(spec.name, grace_s),
         )
 
@@ -441,7 +441,7 @@ class PodWorker:
         for name, container in self.containers.items():
             text = texts.of_container(events.stopping, name, container.container_id)
             self._event("Normal", "Killing", text, container.spec)
-        await self._stopper.end(pod, tuple(self.containers), self._grace_s, turns(pod))
+        await self._stopper.end(pod, tuple(self.containers), self._grace_s, stop_order(pod))
         while self._tasks:
             self._wake.clear()
             await self._wake.wait()

@@ -211,7 +211,7 @@ class Services:
 
     def _report_faults(self) -> None:
         if self.kubelet is not None:
-            self.kubelet.node.look_again()
+            self.kubelet.node.resync()
 
     async def _until_reachable(self) -> None:
         """Return when packets pass between this node and the API server."""

@@ -14,7 +14,7 @@ import time
 
 import dns.message
 
-from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.exchange import send_queries
 from podwire.emulator.userland.dns.listener import DnsListener
 from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.dns_server import NameServer
@@ -43,7 +43,9 @@ async def measure(seconds: float) -> None:
     async def client(until: float) -> None:
         nonlocal answered
         while time.monotonic() < until:
-            await ask(context.network, LOCAL, [queries[answered % 3]], tcp=False, timeout_s=5)
+            await send_queries(
+                context.network, LOCAL, [queries[answered % 3]], tcp=False, timeout_s=5
+            )
             answered += 1
 
     used = time.process_time()
@@ -63,7 +65,7 @@ async def measure(seconds: float) -> None:
         start = time.perf_counter()
         await context.network.ping("127.0.0.1")
         middle = time.perf_counter()
-        await ask(context.network, LOCAL, [queries[turn % 3]], tcp=False, timeout_s=5)
+        await send_queries(context.network, LOCAL, [queries[turn % 3]], tcp=False, timeout_s=5)
         pings.append(middle - start)
         questions.append(time.perf_counter() - middle)
     ping, question = p99_ms(pings), p99_ms(questions)

@@ -30,7 +30,7 @@ class PodActions(NamedTuple):
     """The next actions of the worker.
 
     ``wake_at`` is the time of the next sync, None if only a change can make it necessary.
-    ``finished``: no container will run again, so the sandbox can be deleted.  ``too_late``: it is
+    ``finished``: no container will run again; delete the sandbox.  ``deadline_exceeded``: it is
     so because ``activeDeadlineSeconds`` are over.
     """
 
@@ -39,7 +39,7 @@ class PodActions(NamedTuple):
     back_off: tuple[BackOff, ...] = ()
     wake_at: float | None = None
     finished: bool = False
-    too_late: bool = False
+    deadline_exceeded: bool = False
 
 
 def compute_actions(pod: PodSpec, record: PodRecord, now: float) -> PodActions:
@@ -50,7 +50,7 @@ def compute_actions(pod: PodSpec, record: PodRecord, now: float) -> PodActions:
     limit_s = pod.obj["spec"].get("activeDeadlineSeconds")
     ends_at = None if limit_s is None else record.start_time + int(limit_s)
     if ends_at is not None and ends_at <= now:
-        return PodActions(finished=True, too_late=True)
+        return PodActions(finished=True, deadline_exceeded=True)
     if not record.sandbox_id:
         return PodActions(create_sandbox=bool(todo))
     todo += tuple(

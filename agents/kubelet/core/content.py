@@ -16,7 +16,7 @@ from podwire.agents.kubelet.core.environment import (
     mount_path_in,
     text_data,
 )
-from podwire.agents.kubelet.core.real_pods import host_folder
+from podwire.agents.kubelet.core.real_pods import host_directory
 from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import hosts_file
 from podwire.agents.kubelet.core.volumes import (
@@ -127,7 +127,7 @@ class PodContent:
     def _find_host_path(self, name: str, volume: VolumeFiles) -> None:
         """Check or make it on the node, unless real containers get it from this machine."""
         try:
-            host_folder(volume.host_path, self._config.host_paths)
+            host_directory(volume.host_path, self._config.host_paths)
         except ContainerConfigError:
             try:
                 make_host_path(self._config.state_dir, volume.host_path, volume.host_type)

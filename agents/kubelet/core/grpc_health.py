@@ -24,24 +24,24 @@ from podwire.etcd.core.pb.health_pb2 import HealthCheckRequest, HealthCheckRespo
 MAX_MESSAGE_BYTES = 64 * 1024
 
 
-class HealthAnswer(NamedTuple):
+class HealthResponse(NamedTuple):
     """Whether the service is healthy, and the text of the event."""
 
     success: bool
     output: str
 
 
-class HealthQuestion:
+class HealthCall:
     """One call; ``answer`` is set once it is over."""
 
     def __init__(self, authority: str, service: str) -> None:
         self._h2 = Http2Connection(client=True)
         self._reader = grpc.MessageReader(MAX_MESSAGE_BYTES)
         self._status: HealthCheckResponse.ServingStatus.ValueType | None = None
-        self.answer: HealthAnswer | None = None
+        self.response: HealthResponse | None = None
         call = self._h2.open_stream(grpc.request_block("/grpc.health.v1.Health/Check", authority))
-        question = HealthCheckRequest(service=service).SerializeToString()
-        self._h2.send_data(call, grpc.frame(question), end_stream=True)
+        check = HealthCheckRequest(service=service).SerializeToString()
+        self._h2.send_data(call, grpc.frame(check), end_stream=True)
 
     def data_to_send(self) -> bytes:
         """The bytes to write."""
@@ -50,9 +50,9 @@ class HealthQuestion:
     def receive_data(self, data: bytes, *, now: float) -> None:
         """Take what the server sent; empty at the end of the connection."""
         for event in self._h2.receive_data(data, now=now):
-            if self.answer is None:
+            if self.response is None:
                 self._take(event)
-        if not data and self.answer is None:
+        if not data and self.response is None:
             self._fail(Code.UNAVAILABLE, "connection closed")
 
     def _take(self, event: object) -> None:
@@ -72,19 +72,19 @@ class HealthQuestion:
         if code is not Code.OK or self._status is None:
             self._fail(code, message)
         elif self._status == HealthCheckResponse.SERVING:
-            self.answer = HealthAnswer(True, "service healthy")
+            self.response = HealthResponse(True, "service healthy")
         else:
             names = {value: name for name, value in HealthCheckResponse.ServingStatus.items()}
             name = names.get(self._status, str(self._status))
-            self.answer = HealthAnswer(False, f'service unhealthy (responded with "{name}")')
+            self.response = HealthResponse(False, f'service unhealthy (responded with "{name}")')
 
     def _fail(self, code: Code, message: str) -> None:
         if code is Code.UNIMPLEMENTED:
-            said = (
+            text = (
                 "error: this server does not implement the grpc health protocol "
                 f"(grpc.health.v1.Health): {message}"
             )
         else:
             reason = f"rpc error: code = {code.camel} desc = {message}"
-            said = f"error: health rpc probe failed: {reason}"
-        self.answer = HealthAnswer(False, said)
+            text = f"error: health rpc probe failed: {reason}"
+        self.response = HealthResponse(False, text)

@@ -159,9 +159,10 @@ def differs(config: KubeletConfig, known: Mapping[str, Any] | None, not_ready: s
     if annotations_patch(config, known):
         return True
     conditions = (known.get("status") or {}).get("conditions") or ()
-    said = {each["type"]: (each.get("status"), each.get("reason")) for each in conditions}
+    reported = {each["type"]: (each.get("status"), each.get("reason")) for each in conditions}
     return any(
-        said.get(kind) != (status, reason) for kind, status, reason, _ in _wanted(config, not_ready)
+        reported.get(kind) != (status, reason)
+        for kind, status, reason, _ in _wanted(config, not_ready)
     )
 
 

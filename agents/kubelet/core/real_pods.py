@@ -38,17 +38,17 @@ def check_not_root(pod: PodSpec, spec: ContainerSpec, image_user: str) -> None:
     """Raise ContainerConfigError if a container that must not run as root would, or might."""
     if not spec.security.get("runAsNonRoot"):
         return
-    asked = spec.security.get("runAsUser")
+    requested = spec.security.get("runAsUser")
     name = image_user.partition(":")[0] or "0"
     where = f'(pod: "{pod.full_name}", container: {spec.name})'
-    if asked == 0:
+    if requested == 0:
         raise ContainerConfigError(f"container's runAsUser breaks non-root policy {where}")
-    if asked is None and not name.isdigit():
+    if requested is None and not name.isdigit():
         raise ContainerConfigError(
             f"container has runAsNonRoot and image has non-numeric user ({name}), cannot verify "
             f"user is non-root {where}"
         )
-    if asked is None and int(name) == 0:
+    if requested is None and int(name) == 0:
         raise ContainerConfigError(f"container has runAsNonRoot and image will run as root {where}")
 
 
@@ -60,11 +60,11 @@ def groups_of(spec: ContainerSpec) -> list[int]:
 
 def capabilities_of(spec: ContainerSpec) -> list[int]:
     """What root of the container may; raises ContainerConfigError for what Linux does not have."""
-    asked = spec.security.get("capabilities") or {}
+    requested = spec.security.get("capabilities") or {}
     if spec.security.get("privileged"):
-        asked = {"add": [ALL]}
+        requested = {"add": [ALL]}
     try:
-        return capabilities(asked.get("add") or (), asked.get("drop") or ())
+        return capabilities(requested.get("add") or (), requested.get("drop") or ())
     except ValueError as error:
         raise ContainerConfigError(str(error)) from None
 
@@ -79,7 +79,7 @@ def cpu_limit(spec: ContainerSpec) -> float:
     return float(parse((spec.resources.get("limits") or {}).get("cpu", 0)))
 
 
-def host_folder(path: str, allowed: Iterable[str]) -> tuple[str, str]:
+def host_directory(path: str, allowed: Iterable[str]) -> tuple[str, str]:
     """The allowed folder that a ``hostPath`` is in, and the path below it.
 
     Raises ContainerConfigError if there is none.

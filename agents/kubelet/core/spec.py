@@ -221,12 +221,12 @@ class PodSpec(NamedTuple):
     def differs_semantically(self, other: PodSpec) -> bool:
         """Whether fields that a sync depends on differ (pkg/kubelet/config)."""
 
-        def asked(pod: PodSpec) -> tuple[Any, ...]:
+        def desired(pod: PodSpec) -> tuple[Any, ...]:
             meta = pod.obj["metadata"]
             fields = ("labels", "annotations", "deletionTimestamp", "deletionGracePeriodSeconds")
             return (pod.obj["spec"], *(meta.get(field) for field in fields))
 
-        return asked(self) != asked(other)
+        return desired(self) != desired(other)
 
     @property
     def creating_reason(self) -> str:

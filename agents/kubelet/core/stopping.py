@@ -30,13 +30,13 @@ class Ending:
     waits_for: tuple[str, ...] = ()
     hook_ended_at: float | None = None
     turn_came_at: float | None = None
-    told_at: float | None = None
+    signaled_at: float | None = None
 
 
 class Steps(NamedTuple):
     """Containers to send SIGTERM and SIGKILL, and when to ask again, None for after a change."""
 
-    tell: tuple[str, ...] = ()
+    terminate: tuple[str, ...] = ()
     kill: tuple[str, ...] = ()
     wake_at: float | None = None
 
@@ -45,23 +45,23 @@ def next_steps(endings: Mapping[str, Ending], grace_s: float, now: float) -> Ste
     """What is due now; ``endings`` are the containers that still run, and are kept up to date."""
     if grace_s <= 0:
         return Steps(kill=tuple(endings))
-    tell: list[str] = []
+    terminate: list[str] = []
     kill: list[str] = []
     wakes: list[float] = []
     for name, ending in endings.items():
-        if ending.told_at is None:
+        if ending.signaled_at is None:
             wait_until = _advance(ending, endings, grace_s, now)
             if wait_until is not None:
                 wakes.append(wait_until)
                 continue
-            ending.told_at = now
-            tell.append(name)
-        at = ending.told_at + max(_left_s(ending, grace_s), LEAST_GRACE_S)
+            ending.signaled_at = now
+            terminate.append(name)
+        at = ending.signaled_at + max(_left_s(ending, grace_s), LEAST_GRACE_S)
         if now >= at:
             kill.append(name)
         else:
             wakes.append(at)
-    return Steps(tuple(tell), tuple(kill), min(wakes, default=None))
+    return Steps(tuple(terminate), tuple(kill), min(wakes, default=None))
 
 
 def _advance(ending: Ending, running: Iterable[str], grace_s: float, now: float) -> float | None:
@@ -89,7 +89,7 @@ def _left_s(ending: Ending, grace_s: float) -> float:
     return left
 
 
-def turns(pod: PodSpec) -> dict[str, tuple[str, ...]]:
+def stop_order(pod: PodSpec) -> dict[str, tuple[str, ...]]:
     """Sidecars, each with the containers that end before it: the main ones, and later sidecars."""
     before = tuple(each.name for each in pod.containers)
     found: dict[str, tuple[str, ...]] = {}

@@ -11,7 +11,7 @@ from dns.rdatatype import PTR
 from podwire.emulator.userland.dns.core.lookup import NO_CLIENT, LookupFailedError, Round, addresses
 from podwire.emulator.userland.dns.core.message import Request, encode_query, parse_reply
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
-from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.exchange import send_queries
 
 if TYPE_CHECKING:
     import random
@@ -34,12 +34,12 @@ async def find(
     network: StackNetwork, name: str, resolv_conf: str, libc: str, rng: random.Random
 ) -> Found:
     """The complete name and its addresses; raises socket.gaierror."""
-    asking = addresses(name, parse_resolv_conf(resolv_conf), libc, rng)
+    resolution = addresses(name, parse_resolv_conf(resolv_conf), libc, rng)
     replies: list[Reply | None] | None = None
     try:
         while True:
-            step = next(asking) if replies is None else asking.send(replies)
-            replies = await _ask(network, step)
+            step = next(resolution) if replies is None else resolution.send(replies)
+            replies = await _query(network, step)
     except StopIteration as done:
         found: Found = done.value
         return found
@@ -47,9 +47,9 @@ async def find(
         raise socket.gaierror(error.number, str(error)) from None
 
 
-async def _ask(network: StackNetwork, step: Round) -> list[Reply | None]:
+async def _query(network: StackNetwork, step: Round) -> list[Reply | None]:
     try:
-        answers = await ask(
+        responses = await send_queries(
             network,
             (step.server, DNS_PORT),
             [encode_query(question) for question in step.questions],
@@ -59,7 +59,8 @@ async def _ask(network: StackNetwork, step: Round) -> list[Reply | None]:
     except OSError:
         return [None] * len(step.questions)
     return [
-        parse_reply(data, question) for data, question in zip(answers, step.questions, strict=True)
+        parse_reply(data, question)
+        for data, question in zip(responses, step.questions, strict=True)
     ]
 
 
@@ -69,7 +70,7 @@ async def name_of(network: StackNetwork, address: str, resolv_conf: str, rng: ra
     name = ".".join(reversed(address.split("."))) + ".in-addr.arpa."
     question = Request(name, name, int(PTR), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
     for server in config.nameservers * config.attempts:
-        (reply,) = await _ask(network, Round(server, (question,), False, config.timeout_s))
+        (reply,) = await _query(network, Round(server, (question,), False, config.timeout_s))
         if reply is not None and reply.answer:
             return reply.answer[-1].data.to_text().rstrip(".")
         if reply is not None and reply.rcode in (NOERROR, NXDOMAIN):

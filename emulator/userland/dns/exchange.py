@@ -23,16 +23,16 @@ class _Waiter(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         if data[:2] in self._answers and not self.done.done():
             self._answers[data[:2]] = data
-            answers = [answer for answer in self._answers.values() if answer is not None]
-            if len(answers) == len(self._answers):
-                self.done.set_result(answers)
+            responses = [response for response in self._answers.values() if response is not None]
+            if len(responses) == len(self._answers):
+                self.done.set_result(responses)
 
     def error_received(self, exc: Exception) -> None:
         if not self.done.done():
             self.done.set_exception(exc)
 
 
-async def ask(
+async def send_queries(
     network: StackNetwork,
     server: tuple[str, int],
     queries: Sequence[bytes],
@@ -67,12 +67,12 @@ async def _by_tcp(
 ) -> list[bytes]:
     reader, writer = await network.open_connection(*server)
     try:
-        answers = []
+        responses = []
         for query in queries:
             writer.write(len(query).to_bytes(_LENGTH_BYTES) + query)
             length = int.from_bytes(await reader.readexactly(_LENGTH_BYTES))
-            answers.append(await reader.readexactly(length))
-        return answers
+            responses.append(await reader.readexactly(length))
+        return responses
     except asyncio.IncompleteReadError:
         raise ConnectionResetError("the server closed the connection") from None
     finally:

@@ -18,7 +18,7 @@ from podwire.emulator.userland.dns.core.message import (
     encode_reply,
     parse_reply,
 )
-from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.exchange import send_queries
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -163,17 +163,17 @@ class DnsListener:
     async def _finish(self, handling: Handling, exchange: Exchange) -> Reply:
         """Ask the servers that the plugins want asked."""
         while True:
-            reply = await self._ask(exchange)
+            reply = await self._query(exchange)
             try:
                 exchange = handling.send(reply)
             except StopIteration as done:
                 found: Reply = done.value
                 return found
 
-    async def _ask(self, exchange: Exchange) -> Reply | None:
+    async def _query(self, exchange: Exchange) -> Reply | None:
         server = (exchange.server, exchange.port)
         try:
-            (data,) = await ask(
+            (data,) = await send_queries(
                 self._network,
                 server,
                 [encode_query(exchange.request)],

@@ -174,12 +174,12 @@ class CoreDns:
                     break
             await asyncio.sleep(REACH_AGAIN_S)
         if watches.needs_account and self._wanted:
-            await self._ask_as_account()
+            await self._use_service_account()
             return
         self._follow()
         self._can_reach.set()
 
-    async def _ask_as_account(self) -> None:
+    async def _use_service_account(self) -> None:
         """Follow the cluster with the rights of the pod's service account, until cancelled."""
         log = logging.Logger("coredns")
         log.addHandler(PrintedLog(self._ctx.print))

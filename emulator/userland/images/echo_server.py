@@ -66,15 +66,15 @@ async def echo_server(ctx: ContainerContext) -> int:
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         client = "{}:{}".format(*peer_of(request))
-        asked = f"{client} | {request.method} {request.raw_path}"
+        summary = f"{client} | {request.method} {request.raw_path}"
         body = b""
         if ctx.env.get("LOG_HTTP_BODY"):
             body = await body_of(request)
-            ctx.print(f"--------  {asked}")
+            ctx.print(f"--------  {summary}")
             if body:
                 ctx.print(_dump(body))
         else:
-            ctx.print(asked)
+            ctx.print(summary)
         if web.WebSocketResponse().can_prepare(request):
             return await converse(request, client)
         if request.path == "/.ws":

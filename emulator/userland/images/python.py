@@ -108,9 +108,9 @@ class _Handler(SimpleHTTPRequestHandler):
         parts = [each for each in posixpath.normpath(target).split("/") if each not in ("", "..")]
         path = posixpath.join(self._root, *(each for each in parts if each != "."))
         if files.is_dir(path):
-            asked = urlsplit(self.path)
-            if not asked.path.endswith("/"):
-                self._head(301, {"Location": urlunsplit(asked._replace(path=f"{asked.path}/"))})
+            url = urlsplit(self.path)
+            if not url.path.endswith("/"):
+                self._head(301, {"Location": urlunsplit(url._replace(path=f"{url.path}/"))})
                 return
             for name in ("index.html", "index.htm"):
                 if files.exists(posixpath.join(path, name)):

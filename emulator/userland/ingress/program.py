@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 CONTROLLER: Final = "k8s.io/ingress-nginx"
 FAKE_SUBJECT: Final = "CN=Kubernetes Ingress Controller Fake Certificate,O=Acme Co"
 # Changes that come together are obeyed together.
-GATHER_S: Final = 0.05
+DEBOUNCE_S: Final = 0.05
 # After the API server has not taken the status of an Ingress.
 RETRY_S: Final = 5.0
 
@@ -85,8 +85,8 @@ class IngressController:
         # By the keys of the Secrets in use: what is in them, and its file; "" if it is wrong.
         self._certificates: dict[str, tuple[bytes, str]] = {}
         # Ingresses that nginx refused, with its words, and annotations that were named in the log.
-        self._refused: dict[str, str] = {}
-        self._told: dict[str, None] = {}
+        self._rejected: dict[str, str] = {}
+        self._reported: dict[str, None] = {}
         self._served: dict[str, None] = {}
 
     def _follow(self, resource: Any) -> Any:
@@ -130,11 +130,11 @@ class IngressController:
                 self._ctx.print("Configuration changes detected, backend reload required")
                 if await master.load():
                     self._ctx.print("Backend successfully reloaded")
-            is_told = await self._publish()
+            is_published = await self._publish()
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(None if is_told else RETRY_S):
+                async with asyncio.timeout(None if is_published else RETRY_S):
                     await self._changed.wait()
-            await asyncio.sleep(GATHER_S)
+            await asyncio.sleep(DEBOUNCE_S)
 
     # -- the configuration -------------------------------------------------------------------------
 
@@ -155,7 +155,7 @@ class IngressController:
     def _write(self) -> bool:
         """Write the configuration; False if it is as before."""
         ours = self._ours()
-        self._tell_annotations(ours)
+        self._report_annotations(ours)
         hosts = read_hosts(ours, self._known)
         before = self._certificates
         certificates = self._write_certificates(dict.fromkeys(host.secret for host in hosts))
@@ -188,16 +188,16 @@ class IngressController:
             problem = self._problem(text)
             if not problem:
                 sound.append(ingress)
-            elif self._refused.get(key_of(ingress)) != problem:
-                self._refused[key_of(ingress)] = problem
+            elif self._rejected.get(key_of(ingress)) != problem:
+                self._rejected[key_of(ingress)] = problem
                 self._ctx.print(f"Ignoring ingress {key_of(ingress)}: {problem}")
         return sound
 
-    def _tell_annotations(self, ingresses: Iterable[Object]) -> None:
+    def _report_annotations(self, ingresses: Iterable[Object]) -> None:
         for ingress in ingresses:
             for name in options_of(ingress):
-                if name not in ANNOTATIONS and name not in self._told:
-                    self._told[name] = None
+                if name not in ANNOTATIONS and name not in self._reported:
+                    self._reported[name] = None
                     self._ctx.print(f"Annotation {name} of {key_of(ingress)} is not emulated")
 
     def _write_certificates(self, secrets: Iterable[str]) -> dict[str, str]:
@@ -252,7 +252,7 @@ class IngressController:
                 return True
             ingress = ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
             wanted = [{"ip": each["ip"]} for each in ingress if each.get("ip")]
-        is_told = True
+        is_published = True
         for key in self._served:
             found = self._ingresses.lister.get_by_key(key)
             if found is None:
@@ -264,16 +264,16 @@ class IngressController:
                 try:
                     await self._client.update(INGRESSES, changed, subresource="status")
                 except (ApiError, ApiUnreachableError):
-                    is_told = False
-        return is_told
+                    is_published = False
+        return is_published
 
 
 def _make_dirs(files: Any, path: str) -> None:
     parts = path.strip("/").split("/")
     for end in range(1, len(parts) + 1):
-        folder = "/" + "/".join(parts[:end])
-        if not files.is_dir(folder):
-            files.make_dir(folder)
+        directory = "/" + "/".join(parts[:end])
+        if not files.is_dir(directory):
+            files.make_dir(directory)
 
 
 def _printed_log(ctx: ContainerContext) -> logging.Logger:

@@ -16,9 +16,9 @@ from podwire.emulator.net.aio.stack_http import ClientClosedError, while_connect
 from podwire.emulator.userland.nginx import connections
 from podwire.emulator.userland.nginx.core.answer import (
     NO_ANSWER,
-    Answer,
     Attempt,
     Forward,
+    Response,
 )
 from podwire.emulator.userland.nginx.core.capacity import Bodies, Connections
 from podwire.emulator.userland.nginx.core.proxy import relayed, request_headers
@@ -138,7 +138,7 @@ class ConfiguredSite:
         finally:
             self._site.open -= 1
             self._table.release()
-        if not isinstance(answer, Answer) or not (
+        if not isinstance(answer, Response) or not (
             encoded := connections.encode(head.method, answer, self._ctx.files)
         ):
             self._site.requests -= 1  # ``handle`` counts it
@@ -190,7 +190,7 @@ class ConfiguredSite:
         head = connections.head_of(request)._replace(keep_alive=False)
         visit = self._visit(head, request.transport)
         answer = visit.fail(status)
-        assert isinstance(answer, Answer)
+        assert isinstance(answer, Response)
         visit.sent_bytes = len(answer.body) if isinstance(answer.body, bytes) else 0
         self._log(visit)
         return connections.error_response(answer)
@@ -199,7 +199,7 @@ class ConfiguredSite:
         self,
         request: web.BaseRequest,
         visit: Visit,
-        answer: Answer,
+        answer: Response,
         body: AsyncIterator[bytes],
     ) -> web.StreamResponse:
         async def counted() -> AsyncIterator[bytes]:
@@ -216,7 +216,7 @@ class ConfiguredSite:
 
     async def _forward(
         self, request: web.BaseRequest, visit: Visit, forward: Forward
-    ) -> web.StreamResponse | Answer | Forward:
+    ) -> web.StreamResponse | Response | Forward:
         if not visit.body and request.body_exists:
             body = await _read_body(request, min(forward.max_body, MAX_KEPT_BODY_BYTES))
             if body is None:
@@ -264,7 +264,7 @@ class ConfiguredSite:
                     tls=trusting(b"", checks=False) if forward.tls else None,
                     server_name=forward.host if forward.tls else "",
                 ) as exchange:
-                    head = await self._ask(exchange, visit, forward, attempt, now)
+                    head = await self._send_upstream(exchange, visit, forward, attempt, now)
                     attempt.status = head.status
                     again = f"http_{head.status}" in forward.retry_on
                     if again and more:
@@ -289,7 +289,7 @@ class ConfiguredSite:
                 attempt.took_s = now_s - now
                 group.report(peer, failed=failed, now_s=now_s)
 
-    async def _ask(
+    async def _send_upstream(
         self, exchange: Exchange, visit: Visit, forward: Forward, attempt: Attempt, began_s: float
     ) -> Head:
         """Connect and read the head of the answer."""
@@ -325,7 +325,7 @@ class ConfiguredSite:
         if head.status == 101:
             text = f"an upgraded connection is not emulated while {doing}"
             raise _UpstreamError(502, "invalid_header", text, sent=True)
-        attempt.answered = f"{clock.time() - began_s:.3f}"
+        attempt.header_time = f"{clock.time() - began_s:.3f}"
         return head
 
     async def _relay(
@@ -335,9 +335,9 @@ class ConfiguredSite:
         forward: Forward,
         exchange: Exchange,
         head: Head,
-    ) -> web.StreamResponse | Answer | Forward:
+    ) -> web.StreamResponse | Response | Forward:
         found = relayed(visit, head.status, head.reason, head.headers)
-        if not isinstance(found, Answer) or found.body is not None:
+        if not isinstance(found, Response) or found.body is not None:
             return found
         attempt = visit.attempts[-1]
 
@@ -374,10 +374,10 @@ class ConfiguredSite:
 
     def _write(self, path: str, line: str) -> None:
         files = self._ctx.files
-        folder = posixpath.dirname(path)
-        if path in ("stderr", "/dev/stderr") or (path == ERROR_LOG and not files.is_dir(folder)):
+        directory = posixpath.dirname(path)
+        if path in ("stderr", "/dev/stderr") or (path == ERROR_LOG and not files.is_dir(directory)):
             write_line(self._ctx.stderr, line)
-        elif path == "/dev/stdout" or (path == ACCESS_LOG and not files.is_dir(folder)):
+        elif path == "/dev/stdout" or (path == ACCESS_LOG and not files.is_dir(directory)):
             write_line(self._ctx.stdout, line)
         else:
             # As in nginx, a full disk costs only the lines.
@@ -385,7 +385,7 @@ class ConfiguredSite:
                 files.write(path, line.encode("utf-8", "surrogateescape") + b"\n", append=True)
 
 
-def _begin(visit: Visit) -> Answer | Forward:
+def _begin(visit: Visit) -> Response | Forward:
     try:
         return visit.begin()
     except UsageError as error:  # of a regular expression
@@ -393,7 +393,7 @@ def _begin(visit: Visit) -> Answer | Forward:
         return visit.fail(500)
 
 
-def _head_bytes(answer: Answer) -> int:
+def _head_bytes(answer: Response) -> int:
     return sum(len(name) + len(value) + 4 for name, value in answer.headers) + 20
 
 

@@ -27,7 +27,7 @@ from podwire.emulator.userland.workloads.web_site import PART_BYTES
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from podwire.emulator.userland.nginx.core.answer import Answer, Headers
+    from podwire.emulator.userland.nginx.core.answer import Headers, Response
     from podwire.emulator.userland.workloads.context import Files
 
 # Writing this much to an empty buffer never pauses a transport.
@@ -53,16 +53,16 @@ def printable(value: str) -> str:
     return text.replace("\r", " ").replace("\n", " ").replace("\0", " ")
 
 
-def has_body(method: str, answer: Answer) -> bool:
+def has_body(method: str, reply: Response) -> bool:
     """Report whether the body of a response is sent."""
-    return method != "HEAD" and answer.status not in (204, 304)
+    return method != "HEAD" and reply.status not in (204, 304)
 
 
-def encode(method: str, answer: Answer, files: Files) -> tuple[bytes, bytes] | None:
+def encode(method: str, reply: Response, files: Files) -> tuple[bytes, bytes] | None:
     """Return the head and body of a response, or None if it must be streamed."""
-    body = (answer.body or b"") if has_body(method, answer) else b""
+    body = (reply.body or b"") if has_body(method, reply) else b""
     size = body.end - body.begin if isinstance(body, FilePart) else len(body)
-    head = _encode_head(answer.status, answer.reason, answer.headers)
+    head = _encode_head(reply.status, reply.reason, reply.headers)
     if head is None or len(head) + size > MAX_WRITE_BYTES:
         return None
     try:
@@ -81,9 +81,9 @@ def _encode_head(status: int, reason: str, headers: Headers) -> bytes | None:
     return "\r\n".join((f"HTTP/1.1 {status} {reason}", *fields, "\r\n")).encode()
 
 
-async def content(answer: Answer, files: Files) -> AsyncIterator[bytes]:
+async def content(reply: Response, files: Files) -> AsyncIterator[bytes]:
     """Yield the body of a response; a file is read while it is sent."""
-    body = answer.body
+    body = reply.body
     if isinstance(body, FilePart):
         for offset in range(body.begin, body.end, PART_BYTES):
             yield files.read_part(body.path, offset, min(PART_BYTES, body.end - offset))
@@ -92,26 +92,26 @@ async def content(answer: Answer, files: Files) -> AsyncIterator[bytes]:
 
 
 async def stream(
-    request: web.BaseRequest, answer: Answer, body: AsyncIterator[bytes]
+    request: web.BaseRequest, reply: Response, body: AsyncIterator[bytes]
 ) -> web.StreamResponse:
     """Send a response through aiohttp."""
-    response = ExactResponse(answer.status, answer.reason, keep_alive=answer.keep_alive)
-    for name, value in answer.headers:
+    response = ExactResponse(reply.status, reply.reason, keep_alive=reply.keep_alive)
+    for name, value in reply.headers:
         response.headers.add(name, printable(value))
     await request.writer.drain()  # a client that does not read must not fill the buffer
     await response.prepare(request)
-    if has_body(request.method, answer):
+    if has_body(request.method, reply):
         async for data in body:
             await response.write(data)
     await response.write_eof()
     return response
 
 
-def error_response(answer: Answer) -> web.Response:
+def error_response(reply: Response) -> web.Response:
     """Convert the error page for a request that could not be parsed."""
-    body = answer.body if isinstance(answer.body, bytes) else b""
-    headers = CIMultiDict(answer.headers)
-    return web.Response(status=answer.status, reason=answer.reason, headers=headers, body=body)
+    body = reply.body if isinstance(reply.body, bytes) else b""
+    headers = CIMultiDict(reply.headers)
+    return web.Response(status=reply.status, reason=reply.reason, headers=headers, body=body)
 
 
 class ClientConnections:
@@ -134,10 +134,10 @@ class ClientConnections:
             transport.close()
 
 
-def write(transport: asyncio.Transport, encoded: tuple[bytes, bytes], answer: Answer) -> None:
+def write(transport: asyncio.Transport, encoded: tuple[bytes, bytes], reply: Response) -> None:
     """Send the result of ``encode``."""
     transport.write(b"".join(encoded))
-    if not answer.keep_alive:
+    if not reply.keep_alive:
         transport.close()
 
 

@@ -13,7 +13,7 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx import connections
-from podwire.emulator.userland.nginx.core.answer import Answer, FilePart
+from podwire.emulator.userland.nginx.core.answer import FilePart, Response
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.web_site import byte_range, log_time, path_of, type_of
@@ -42,7 +42,7 @@ class DefaultSite:
 
     def serve(self, head: RequestHead, transport: asyncio.Transport) -> bool:
         """Respond to a request; return False if that needs streaming."""
-        answer, error = self._answer(head)
+        answer, error = self._respond(head)
         encoded = connections.encode(head.method, answer, self._ctx.files)
         if encoded is None:
             return False
@@ -53,7 +53,7 @@ class DefaultSite:
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Stream the response to a request."""
         head = connections.head_of(request)
-        answer, error = self._answer(head)
+        answer, error = self._respond(head)
         self._log(head, peer_of(request)[0], answer, error)
         return await connections.stream(
             request, answer, connections.content(answer, self._ctx.files)
@@ -66,7 +66,7 @@ class DefaultSite:
         self._log(head, peer_of(request)[0], answer, "")
         return connections.error_response(answer)
 
-    def _answer(self, head: RequestHead) -> tuple[Answer, str]:
+    def _respond(self, head: RequestHead) -> tuple[Response, str]:
         """Return the response and, if there is one, the message for the error log."""
         path = path_of(head.target)
         if path is None:
@@ -81,16 +81,16 @@ class DefaultSite:
         try:
             size, modified = files.size(target), int(files.mtime(target))
         except OSError:
-            folder, name = posixpath.split(target)
-            if name == "index.html" and files.is_dir(folder):
-                return self._page(head, 403), f'directory index of "{folder}/" is forbidden'
+            directory, name = posixpath.split(target)
+            if name == "index.html" and files.is_dir(directory):
+                return self._page(head, 403), f'directory index of "{directory}/" is forbidden'
             what = f'"{target}" is not found' if is_index else f'open() "{target}" failed'
             return self._page(head, 404), f"{what} (2: No such file or directory)"
         if head.method == "POST":
             return self._page(head, 405), ""
         return self._file(head, target, size, modified), ""
 
-    def _file(self, head: RequestHead, target: str, size: int, modified: int) -> Answer:
+    def _file(self, head: RequestHead, target: str, size: int, modified: int) -> Response:
         etag, date, values = f'"{modified:x}-{size:x}"', _http_date(modified), head.values
         validators = (("Last-Modified", date), _connection(head), ("ETag", etag))
         if values.get("if-none-match") == etag or values.get("if-modified-since") == date:
@@ -105,19 +105,19 @@ class DefaultSite:
         body = FilePart(target, begin, end)
         return self._response(head, status, (*described, *validators, last), body)
 
-    def _page(self, head: RequestHead, status: int, *extra: tuple[str, str]) -> Answer:
+    def _page(self, head: RequestHead, status: int, *extra: tuple[str, str]) -> Response:
         body = error_body(status, self._version)
         described = (("Content-Type", "text/html"), ("Content-Length", str(len(body))))
         return self._response(head, status, (*described, *extra, _connection(head)), body)
 
     def _response(
         self, head: RequestHead, status: int, headers: Headers, body: bytes | FilePart
-    ) -> Answer:
+    ) -> Response:
         date = _http_date(int(self._ctx.clock.time()))
         headers = (("Server", f"nginx/{self._version}"), ("Date", date), *headers)
-        return Answer(status, _REASONS[status], headers, body, head.keep_alive)
+        return Response(status, _REASONS[status], headers, body, head.keep_alive)
 
-    def _log(self, head: RequestHead, client: str, answer: Answer, error: str) -> None:
+    def _log(self, head: RequestHead, client: str, answer: Response, error: str) -> None:
         now, values = self._ctx.clock.time(), head.values
         if error:
             self._ctx.print_error(

@@ -18,7 +18,7 @@ _VARIABLE: Final = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*))", re.ASC
 
 async def prepare(ctx: ContainerContext) -> int:
     """Do what the entrypoint does before it starts nginx; returns the status of a failed script."""
-    say: Callable[[str], None] = (
+    log: Callable[[str], None] = (
         (lambda _: None) if ctx.env.get("NGINX_ENTRYPOINT_QUIET_LOGS") else ctx.print
     )
     names = ctx.files.listdir(SCRIPTS) if ctx.files.is_dir(SCRIPTS) else []
@@ -26,20 +26,20 @@ async def prepare(ctx: ContainerContext) -> int:
     for name in sorted({*names, _TEMPLATES}):
         path = f"{SCRIPTS}/{name}"
         if name == _TEMPLATES and name not in names:
-            _fill_templates(ctx, say)
+            _fill_templates(ctx, log)
         elif name.endswith((".sh", ".envsh")):
-            say(f"/docker-entrypoint.sh: Launching {path}")
+            log(f"/docker-entrypoint.sh: Launching {path}")
             status = await ctx.run(
                 ["sh", path], stdin=None, stdout=ctx.stdout, stderr=ctx.stderr, interrupt=ctx.stop
             )
             if status:
                 return status
         else:
-            say(f"/docker-entrypoint.sh: Ignoring {path}")
+            log(f"/docker-entrypoint.sh: Ignoring {path}")
     return 0
 
 
-def _fill_templates(ctx: ContainerContext, say: Callable[[str], None]) -> None:
+def _fill_templates(ctx: ContainerContext, log: Callable[[str], None]) -> None:
     """Write each template, with the values of the environment, to the configuration."""
     source = ctx.env.get("NGINX_ENVSUBST_TEMPLATE_DIR") or "/etc/nginx/templates"
     suffix = ctx.env.get("NGINX_ENVSUBST_TEMPLATE_SUFFIX") or ".template"
@@ -52,7 +52,7 @@ def _fill_templates(ctx: ContainerContext, say: Callable[[str], None]) -> None:
 
     for path in _templates(ctx, source, suffix):
         output = f"{target}/{path[len(source) + 1 :].removesuffix(suffix)}"
-        say(f"{_TEMPLATES}: Running envsubst on {path} to {output}")
+        log(f"{_TEMPLATES}: Running envsubst on {path} to {output}")
         text = ctx.files.read(path).decode("utf-8", "surrogateescape")
         try:
             ctx.files.write(output, _VARIABLE.sub(value, text).encode("utf-8", "surrogateescape"))
@@ -60,12 +60,12 @@ def _fill_templates(ctx: ContainerContext, say: Callable[[str], None]) -> None:
             ctx.print_error(f"{_TEMPLATES}: cannot create {output}: {error.strerror}")
 
 
-def _templates(ctx: ContainerContext, folder: str, suffix: str) -> list[str]:
-    if not ctx.files.is_dir(folder):
+def _templates(ctx: ContainerContext, directory: str, suffix: str) -> list[str]:
+    if not ctx.files.is_dir(directory):
         return []
     found = []
-    for name in ctx.files.listdir(folder):
-        path = posixpath.join(folder, name)
+    for name in ctx.files.listdir(directory):
+        path = posixpath.join(directory, name)
         # A mounted ConfigMap also has directories of its own, such as ..data.
         if ctx.files.is_dir(path):
             found += [] if name.startswith("..") else _templates(ctx, path, suffix)

@@ -32,8 +32,10 @@ async def _load(
 
     config = load(ctx.files, path, Pattern, prefix=PREFIX, extra=extra, warn=warn)
     for log in config.logs:
-        folder = posixpath.dirname(log)
-        if folder not in ("/dev", posixpath.dirname(ACCESS_LOG)) and not ctx.files.is_dir(folder):
+        directory = posixpath.dirname(log)
+        if directory not in ("/dev", posixpath.dirname(ACCESS_LOG)) and not ctx.files.is_dir(
+            directory
+        ):
             raise ConfigError(f'open() "{log}" failed (2: No such file or directory)')
     addresses: dict[str, list[str]] = {}
     for name in config.names:
@@ -61,7 +63,7 @@ async def _load(
     return config, ConfiguredSite(ctx, site, certificates)
 
 
-def _refuse(ctx: ContainerContext, error: ConfigError) -> None:
+def _report_error(ctx: ContainerContext, error: ConfigError) -> None:
     """nginx says it twice: as a line of its log, and for the terminal."""
     stamp = error_time(ctx.clock.time())
     write_line(ctx.stderr, f"{stamp} [emerg] 1#1: {error}\nnginx: [emerg] {error}")
@@ -74,7 +76,7 @@ async def load_site(
     try:
         _, site = await _load(ctx, version, path, extra)
     except ConfigError as error:
-        _refuse(ctx, error)
+        _report_error(ctx, error)
         return None
     return site
 
@@ -92,7 +94,7 @@ async def check_configuration(
     try:
         config, _ = await _load(ctx, version, path, extra)
     except ConfigError as error:
-        _refuse(ctx, error)
+        _report_error(ctx, error)
         if not quiet:
             write_line(ctx.stderr, f"nginx: configuration file {path} test failed")
         return 1

@@ -115,14 +115,14 @@ class Master:
     async def run(self) -> int:
         """Serve until the container or ``nginx -s`` says stop."""
         files = self.ctx.files
-        if refusal := _refusal(files):
-            self._emergency(refusal)
+        if problem := _startup_error(files):
+            self._emergency(problem)
             return 1
         try:
             if not await self.load():
                 return 1
             self.running[files] = self
-            self._tell_start()
+            self._log_start()
             if files in self.started:
                 self.started[files].set()
             await self.ctx.stop.wait()
@@ -133,19 +133,19 @@ class Master:
             await self._service.close()
         return 0
 
-    def _tell_start(self) -> None:
+    def _log_start(self) -> None:
         """Log what scripts wait for, unless the pod has an ``nginx.conf`` or log of its own."""
         files = self.ctx.files
         if numbers_of(self._version) < NOTICES_SINCE or files.is_dir(LOGS):
             return
         if self._config == CONFIG and files.read(CONFIG) == DEFAULT_FILES[CONFIG].data:
             begin = f"{error_time(self.ctx.clock.time())} [notice] 1#1:"
-            for told in ('using the "epoll" event method', f"nginx/{self._version}"):
-                self.ctx.print_error(f"{begin} {told}")
+            for line in ('using the "epoll" event method', f"nginx/{self._version}"):
+                self.ctx.print_error(f"{begin} {line}")
             self.ctx.print_error(f"{begin} start worker processes")
 
 
-def _refusal(files: Files) -> str:
+def _startup_error(files: Files) -> str:
     """Why nginx cannot start in a read-only file system; empty if it can.
 
     With /tmp, where the unprivileged image writes, it needs no other directory.

@@ -186,7 +186,7 @@ class _Session:
         return True
 
     async def _prepare(self, name: str, *words: str) -> None:
-        reply = await self.ask([word.encode() for word in words])
+        reply = await self.request([word.encode() for word in words])
         if isinstance(reply, Failure):
             self._ctx.err(f"{name} failed: {reply}\n")
 
@@ -196,7 +196,7 @@ class _Session:
             self._streams[1].close()
             self._streams = None
 
-    async def ask(self, words: list[bytes]) -> Reply:
+    async def request(self, words: list[bytes]) -> Reply:
         """Send a command and wait for its reply; raises ConnectionError, PeerError."""
         assert self._streams is not None
         self._streams[1].write(encode_request(words))
@@ -219,7 +219,7 @@ class _Session:
             if self._streams is None and not await self.connect():
                 return False
             try:
-                reply = await self.ask(words)
+                reply = await self.request(words)
                 break
             except (ConnectionError, PeerError) as error:
                 self.close()
@@ -314,7 +314,7 @@ async def _scan(session: _Session, pattern: str) -> int:
     cursor: Reply = b"0"
     while True:
         assert isinstance(cursor, bytes)
-        reply = await session.ask([b"SCAN", cursor, b"MATCH", pattern.encode()])
+        reply = await session.request([b"SCAN", cursor, b"MATCH", pattern.encode()])
         if isinstance(reply, Failure) or not isinstance(reply, list):
             session.print(reply)
             return 1

@@ -45,7 +45,7 @@ def file_error(number: int, path: str) -> OSError:
     return OSError(number, os.strerror(number), path)
 
 
-class FolderCopy(Protocol):
+class DirectoryCopy(Protocol):
     """A volume's files as a real folder."""
 
     @property
@@ -77,7 +77,7 @@ class MemoryFiles:
     group = 0
     # What a volume is for real programs: this path of the machine, if the cluster's user allows it.
     host_path = ""
-    copy: FolderCopy | None = None
+    copy: DirectoryCopy | None = None
 
     def __init__(
         self,

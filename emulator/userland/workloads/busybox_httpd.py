@@ -64,11 +64,11 @@ async def httpd(ctx: ContainerContext) -> int:
         return 0
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        answer = _answer(ctx, home, request)
-        answer.headers["Date"] = email.utils.formatdate(ctx.clock.time(), usegmt=True)
-        answer.headers["Connection"] = "close"
-        answer.force_close()
-        return answer
+        response = _respond(ctx, home, request)
+        response.headers["Date"] = email.utils.formatdate(ctx.clock.time(), usegmt=True)
+        response.headers["Connection"] = "close"
+        response.force_close()
+        return response
 
     try:
         await serve_until_stopped(ctx, handle, int(text), host=host or "0.0.0.0")
@@ -78,7 +78,7 @@ async def httpd(ctx: ContainerContext) -> int:
     return 0
 
 
-def _answer(ctx: ContainerContext, home: str, request: web.BaseRequest) -> web.Response:
+def _respond(ctx: ContainerContext, home: str, request: web.BaseRequest) -> web.Response:
     path = path_of(request.raw_path)
     if request.method not in ("GET", "HEAD"):
         return _error(501, "Not Implemented", "The requested method is not recognized")

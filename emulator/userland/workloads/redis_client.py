@@ -14,7 +14,7 @@ PORT: Final = 6379
 # The longest text in an answer; Redis' own limit is 512 MB, but all pods of a node share a process.
 MAX_TEXT_BYTES: Final = 4 * 1024 * 1024
 
-Answer: TypeAlias = bytes | int | None
+Reply: TypeAlias = bytes | int | None
 
 
 class RedisError(PeerError):
@@ -56,7 +56,7 @@ class RedisClient:
         transport, _ = await network.create_connection(lambda: _Protocol(reader, lost), host, port)
         return cls(reader, transport, lost)
 
-    async def call(self, *words: str | bytes | int) -> Answer:
+    async def call(self, *words: str | bytes | int) -> Reply:
         """Send a command and return the answer: text, a number, or None.
 
         Raises RedisError if the server refuses it, ConnectionError if the connection ends.
@@ -70,7 +70,7 @@ class RedisClient:
                 raise ConnectionResetError("the connection is closed")
             self._transport.write(bytes(request))
             try:
-                answer = await self._answer()
+                answer = await self._read_reply()
             except BaseException:
                 # Who is cancelled leaves an answer behind, which would be taken for the next one.
                 self.close()
@@ -79,7 +79,7 @@ class RedisClient:
             raise answer
         return answer
 
-    async def _answer(self) -> Answer | RedisError:
+    async def _read_reply(self) -> Reply | RedisError:
         try:
             line = (await self._reader.readuntil(b"\r\n"))[:-2]
             kind, text = line[:1], line[1:]

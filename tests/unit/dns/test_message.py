@@ -42,7 +42,7 @@ def error_of(data: bytes) -> str:
 def test_request_keeps_the_case_and_the_buffer() -> None:
     query = dns.message.make_query("Web.Example", "A", use_edns=0, payload=1400, want_dnssec=True)
     request = parsed(query)
-    assert (request.name, request.asked) == ("web.example.", "Web.Example.")
+    assert (request.name, request.qname) == ("web.example.", "Web.Example.")
     assert (request.buffer_size, request.dnssec_ok) == (1400, True)
 
 

@@ -24,7 +24,7 @@ def block(text: str) -> str:
 
 def upstream(exchange: Exchange) -> Reply:
     """A name server that answers everything with its own address."""
-    return Reply(answer=[Record(exchange.request.asked, 300, address(exchange.server))])
+    return Reply(answer=[Record(exchange.request.qname, 300, address(exchange.server))])
 
 
 def test_rewritten_name_is_answered_under_the_name_that_was_asked() -> None:

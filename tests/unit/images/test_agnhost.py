@@ -25,7 +25,7 @@ from podwire.emulator.userland.images.agnhost.core.guest_store import (
 from podwire.emulator.userland.images.agnhost.core.netexec import (
     Dial,
     RequestError,
-    datagram_answer,
+    datagram_response,
 )
 from podwire.emulator.userland.images.agnhost.core.peers import MAX_LOG, PeerState, endpoint_urls
 from podwire.emulator.userland.images.agnhost.core.subcommands import NOT_BUILT
@@ -104,7 +104,7 @@ def test_any_query_is_a_dial_or_refused(query: dict[str, str]) -> None:
 
 @given(st.binary(max_size=64))
 def test_any_datagram_has_an_answer_or_a_line_in_the_log(data: bytes) -> None:
-    answer, said = datagram_answer(data, "web-0", "10.2.59.2:1")
+    answer, said = datagram_response(data, "web-0", "10.2.59.2:1")
     assert said or not (answer or data.decode("utf-8", "replace").strip())
 
 

@@ -78,14 +78,14 @@ def test_a_pod_may_have_a_deadline() -> None:
     record = make_record(pod, web=State.RUNNING)
     actions = compute_actions(pod, record, NOW + 4)
     assert (actions.finished, actions.wake_at) == (False, NOW + 5)
-    assert compute_actions(pod, record, NOW + 5).too_late
+    assert compute_actions(pod, record, NOW + 5).deadline_exceeded
     record.ended_early = texts.DEADLINE_EXCEEDED
     assert compute_actions(pod, record, NOW + 5) == PodActions(finished=True)
     pod.obj["status"] = status = build_status(pod, record, CONFIG, NOW + 5)
     assert (status["phase"], status["reason"]) == ("Failed", "DeadlineExceeded")
     assert pod_phase(pod, recover_record(pod, NOW + 9)) == "Failed"
     done = make_record(pod, web=State.TERMINATED)
-    assert not compute_actions(make_pod(restartPolicy="Never"), done, NOW + 9).too_late
+    assert not compute_actions(make_pod(restartPolicy="Never"), done, NOW + 9).deadline_exceeded
 
 
 def test_init_containers_run_one_after_the_other() -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.kubelet.core.spec import PodSpec
-from podwire.agents.kubelet.core.stopping import Ending, Steps, next_steps, turns
+from podwire.agents.kubelet.core.stopping import Ending, Steps, next_steps, stop_order
 from tests.support.kubelet_world import NGINX, World, node
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ def play(endings: dict[str, Ending], grace_s: float, ends: dict[str, float]) -> 
         if not endings:
             return told
         steps = next_steps(endings, grace_s, now)
-        for name in steps.tell:
+        for name in steps.terminate:
             told[name] = now
             if name in ends:
                 due[name] = now + ends[name]
@@ -76,7 +76,7 @@ def test_sidecars_end_last_in_reverse_order() -> None:
             },
         }
     )
-    order = turns(pod)
+    order = stop_order(pod)
     endings = {name: Ending(0.0, waits_for=order.get(name, ())) for name in ("c", "s1", "s2")}
     assert play(endings, 30, {"c": 3, "s1": 1, "s2": 2}) == {"c": 0, "s2": 3, "s1": 5}
     endings = {name: Ending(0.0, waits_for=order.get(name, ())) for name in ("c", "s1", "s2")}

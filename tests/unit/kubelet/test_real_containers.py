@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet import real_containers
 from podwire.agents.kubelet.real_containers import RealContainers
-from podwire.agents.kubelet.volume_folders import folder_of
+from podwire.agents.kubelet.volume_folders import directory_of
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.shell.files import MemoryFiles
 
@@ -41,7 +41,7 @@ async def test_a_node_goes_on_while_many_files_are_deleted(
 
     monkeypatch.setattr(real_containers, "remove_all", remove_slowly)
     volume = MemoryFiles(lambda: 0.0)
-    folder = folder_of(volume, made.folder / "volume", made.remove)
+    folder = directory_of(volume, made.folder / "volume", made.remove)
     (folder / "file").write_text("text")
     volume.clear()
     went_on.set()

@@ -10,7 +10,7 @@ from podwire.agents.kubelet.core.real_pods import (
     check_not_root,
     cpu_limit,
     groups_of,
-    host_folder,
+    host_directory,
     user_of,
     why_not_started,
 )
@@ -67,12 +67,12 @@ def test_groups_capabilities_and_limits_are_read() -> None:
 
 
 def test_host_paths_are_below_an_allowed_folder() -> None:
-    assert host_folder("/data/a/../b/", ["/srv", "/data/"]) == ("/data", "b")
-    assert host_folder("/data", ["/data"]) == ("/data", "")
-    assert host_folder("/etc", ["/"]) == ("/", "etc")
+    assert host_directory("/data/a/../b/", ["/srv", "/data/"]) == ("/data", "b")
+    assert host_directory("/data", ["/data"]) == ("/data", "")
+    assert host_directory("/etc", ["/"]) == ("/", "etc")
     for path in ("/database", "/data/..", "/", "/data/../etc"):
         with pytest.raises(ContainerConfigError, match="is not allowed"):
-            host_folder(path, ["/data"])
+            host_directory(path, ["/data"])
 
 
 def test_a_program_that_is_missing_has_runcs_words() -> None:

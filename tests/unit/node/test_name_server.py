@@ -17,7 +17,7 @@ from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.kernel import Kernel
 from podwire.emulator.userland.dns.asking import look_up
-from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.exchange import send_queries
 from tests.support.outside_names import HERE, LONG, outside_names
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ async def rcode(network: StackNetwork, name: str = "shop.com", *, tcp: bool = Fa
     """What a question without an answer gets."""
     labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
     query = b"\0\7\1\0\0\1" + bytes(6) + labels + b"\0\0\1\0\1"
-    (answer,) = await ask(network, (HERE, 53), [query], tcp=tcp, timeout_s=5)
+    (answer,) = await send_queries(network, (HERE, 53), [query], tcp=tcp, timeout_s=5)
     assert answer[:2] == query[:2]
     assert answer[4:] == query[4:]
     return answer[3]

@@ -66,7 +66,7 @@ class Codec:
         """As ``encode_reply``."""
         records = [*reply.answer, *reply.authority, *reply.additional]
         key: _Key = (
-            *(request.asked, request.type, request.rdclass, request.recursion_desired),
+            *(request.qname, request.type, request.rdclass, request.recursion_desired),
             *(request.buffer_size, request.dnssec_ok, request.client.protocol),
             *(reply.rcode, reply.authoritative, reply.recursion_available, reply.truncated),
             *(len(reply.answer), len(reply.authority)),

@@ -58,7 +58,7 @@ class Found(NamedTuple):
     addresses: list[str]
 
 
-Asking = Generator[Round, list[Reply | None], Found]
+Lookup = Generator[Round, list[Reply | None], Found]
 
 
 class LookupFailedError(PodwireError):
@@ -69,7 +69,7 @@ class LookupFailedError(PodwireError):
         self.number = number
 
 
-def addresses(name: str, config: ResolvConf, libc: str, rng: random.Random) -> Asking:
+def addresses(name: str, config: ResolvConf, libc: str, rng: random.Random) -> Lookup:
     """Find the IPv4 addresses of a name; raises LookupFailedError."""
     try:
         dns.name.from_text(name)
@@ -79,7 +79,7 @@ def addresses(name: str, config: ResolvConf, libc: str, rng: random.Random) -> A
         raise LookupFailedError(EAI_AGAIN, libc)
     error = EAI_NONAME
     for candidate in candidates(name, config, libc):
-        found, number = yield from _ask(candidate, config, libc, rng)
+        found, number = yield from _query(candidate, config, libc, rng)
         if found:
             return Found(candidate.rstrip("."), found)
         if number == EAI_NONAME:
@@ -102,7 +102,7 @@ def candidates(name: str, config: ResolvConf, libc: str) -> list[str]:
     return [*searched, plain]
 
 
-def _ask(
+def _query(
     name: str, config: ResolvConf, libc: str, rng: random.Random
 ) -> Generator[Round, list[Reply | None], tuple[list[str], int]]:
     """Ask for A and AAAA of one complete name, server after server, attempt after attempt."""

@@ -54,13 +54,13 @@ class Client(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One question.  ``name`` is lower case, ``asked`` as the client wrote it; both end with a dot.
+    """One question.  ``name`` is lower case, ``qname`` as the client wrote it; both end with a dot.
 
     ``now`` is the time of its arrival in Unix seconds.
     """
 
     name: str
-    asked: str
+    qname: str
     type: int
     rdclass: int
     client: Client
@@ -75,7 +75,7 @@ class Request:
     def about(self, name: str, rdtype: int | None = None) -> Request:
         """The same client's question about another name."""
         rdtype = self.type if rdtype is None else rdtype
-        return replace(self, name=name.lower(), asked=name, type=rdtype)
+        return replace(self, name=name.lower(), qname=name, type=rdtype)
 
 
 @dataclass(slots=True)
@@ -129,10 +129,10 @@ def parse_query(data: bytes, client: Client, now: float) -> Request | bytes:
         return _bad_version(message)
     if question.rdclass != dns.rdataclass.IN:
         return _error(data, dns.rcode.REFUSED)
-    asked = question.name.to_text()
+    qname = question.name.to_text()
     return Request(
-        name=asked.lower(),
-        asked=asked,
+        name=qname.lower(),
+        qname=qname,
         type=int(question.rdtype),
         rdclass=int(question.rdclass),
         client=client,
@@ -170,9 +170,9 @@ def encode_reply(request: Request, reply: Reply) -> bytes:
         message.flags |= dns.flags.RA
     if reply.truncated:
         message.flags |= dns.flags.TC
-    asked = dns.name.from_text(request.asked)
+    qname = dns.name.from_text(request.qname)
     question = dns.rrset.RRset(
-        asked,
+        qname,
         dns.rdataclass.RdataClass.make(request.rdclass),
         dns.rdatatype.RdataType(request.type),
     )
@@ -211,7 +211,7 @@ def _rrsets(records: list[Record]) -> list[dns.rrset.RRset]:
 def encode_query(request: Request) -> bytes:
     """The question as sent to another server."""
     message = dns.message.make_query(
-        dns.name.from_text(request.asked), dns.rdatatype.RdataType(request.type), id=request.id
+        dns.name.from_text(request.qname), dns.rdatatype.RdataType(request.type), id=request.id
     )
     if request.buffer_size:
         message.use_edns(0, dns.flags.DO if request.dnssec_ok else 0, payload=request.buffer_size)

@@ -25,11 +25,11 @@ MAX_ANSWER_BYTES: Final = 4 * 1024 * 1024
 _HEADERS: Final = {"User-Agent": "Go-http-client/1.1"}
 
 
-class AskError(Exception):
+class RequestError(Exception):
     """No answer came; the message is that of Go's client."""
 
 
-class Answer(NamedTuple):
+class Response(NamedTuple):
     """Status and body of an answer."""
 
     status: int
@@ -42,24 +42,24 @@ class Answer(NamedTuple):
 
 
 async def address_of_name(ctx: ContainerContext, name: str) -> str:
-    """The address of a name, none for an empty one; raises AskError as Go's resolver does."""
+    """The address of a name, none for an empty one; raises RequestError as Go's resolver does."""
     if not name:
         return ""
     try:
         return (await ctx.network.getaddrinfo(name))[0]
     except socket.gaierror as error:
-        raise AskError(_lookup_failed(ctx, name, error)) from None
+        raise RequestError(_lookup_failed(ctx, name, error)) from None
 
 
-async def ask(
+async def send_request(
     ctx: ContainerContext,
     url: str,
     *,
     body: bytes | None = None,
     content_type: str = "application/json",
     timeout_s: float | None = TIMEOUT_S,
-) -> Answer:
-    """GET a URL, or POST a body to it; raises AskError."""
+) -> Response:
+    """GET a URL, or POST a body to it; raises RequestError."""
     verb = "Get" if body is None else "Post"
     headers = _HEADERS if body is None else {**_HEADERS, "Content-Type": content_type}
     connector = StackConnector(ctx.network, force_close=True)
@@ -73,16 +73,16 @@ async def ask(
             ) as session,
             session.request(
                 "GET" if body is None else "POST", URL(url), data=body, max_redirects=MAX_REDIRECTS
-            ) as answer,
+            ) as response,
         ):
             data = bytearray()
-            async for part in answer.content.iter_chunked(65536):
+            async for part in response.content.iter_chunked(65536):
                 data += part
                 if len(data) > MAX_ANSWER_BYTES:
-                    raise AskError(f'{verb} "{url}": more than {MAX_ANSWER_BYTES} bytes')
-            return Answer(answer.status, bytes(data))
+                    raise RequestError(f'{verb} "{url}": more than {MAX_ANSWER_BYTES} bytes')
+            return Response(response.status, bytes(data))
     except (aiohttp.ClientError, OSError, ValueError) as error:
-        raise AskError(f'{verb} "{url}": {_reason(ctx, error)}') from None
+        raise RequestError(f'{verb} "{url}": {_reason(ctx, error)}') from None
 
 
 def _reason(ctx: ContainerContext, error: Exception) -> str:

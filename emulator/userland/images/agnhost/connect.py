@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import split_host_port
 from podwire.emulator.userland.images.agnhost.asking import (
-    AskError,
+    RequestError,
     address_of_name,
     connect_reason,
     os_reason,
 )
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
-from podwire.emulator.userland.images.agnhost.datagrams import one_answer
+from podwire.emulator.userland.images.agnhost.datagrams import exchange_datagram
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.images.agnhost.core.command_line import Options
@@ -47,7 +47,7 @@ async def _failure(ctx: ContainerContext, options: Options) -> str:
     try:
         port = parse_port(port_text, protocol)
         address = await address_of_name(ctx, host) or "127.0.0.1"
-    except (ValueError, AskError) as error:
+    except (ValueError, RequestError) as error:
         return f"DNS: {error}"
     if protocol == "sctp":
         return "OTHER: protocol not supported"
@@ -75,7 +75,7 @@ async def _udp(
     ctx: ContainerContext, address: str, port: int, data: str, timeout_s: float | None
 ) -> str:
     try:
-        await one_answer(ctx, address, port, data.encode(), timeout_s)
+        await exchange_datagram(ctx, address, port, data.encode(), timeout_s)
     except OSError as error:
         if isinstance(error, TimeoutError):
             return f"TIMEOUT: read udp {address}:{port}: i/o timeout"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.images.agnhost.asking import AskError, os_reason
+from podwire.emulator.userland.images.agnhost.asking import RequestError, os_reason
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -17,11 +17,11 @@ TIMEOUT_S: Final = 5.0
 READ_BYTES: Final = 2048
 
 
-class AnswerDatagrams(asyncio.DatagramProtocol):
+class DatagramResponder(asyncio.DatagramProtocol):
     """Answers each datagram with what ``answer(data, client)`` returns, unless that is empty."""
 
-    def __init__(self, answer: Callable[[bytes, str], bytes]) -> None:
-        self._answer = answer
+    def __init__(self, response: Callable[[bytes, str], bytes]) -> None:
+        self._respond = response
         self._transport: asyncio.DatagramTransport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -31,47 +31,47 @@ class AnswerDatagrams(asyncio.DatagramProtocol):
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         """Answer one datagram."""
-        answer = self._answer(data[:READ_BYTES], f"{addr[0]}:{addr[1]}")
-        if answer and self._transport is not None:
-            self._transport.sendto(answer, addr)
+        response = self._respond(data[:READ_BYTES], f"{addr[0]}:{addr[1]}")
+        if response and self._transport is not None:
+            self._transport.sendto(response, addr)
 
 
-class _OneAnswer(asyncio.DatagramProtocol):
+class _OneReply(asyncio.DatagramProtocol):
     def __init__(self) -> None:
-        self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
+        self.response: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        if not self.answer.done():
-            self.answer.set_result(data)
+        if not self.response.done():
+            self.response.set_result(data)
 
     def error_received(self, exc: Exception) -> None:
-        if not self.answer.done():
-            self.answer.set_exception(exc)
+        if not self.response.done():
+            self.response.set_exception(exc)
 
 
 async def exchange(ctx: ContainerContext, address: str, port: int, data: bytes) -> str:
-    """Send a datagram and return what comes back; raises AskError with netexec's words."""
+    """Send a datagram and return what comes back; raises RequestError with netexec's words."""
     try:
-        answer = await one_answer(ctx, address, port, data, TIMEOUT_S)
+        response = await exchange_datagram(ctx, address, port, data, TIMEOUT_S)
     except TimeoutError:
         reason = f"read udp {address}:{port}: i/o timeout"
-        raise AskError(f"reading from udp connection failed. err:'{reason}'") from None
+        raise RequestError(f"reading from udp connection failed. err:'{reason}'") from None
     except OSError as error:
         reason = f"read udp {address}:{port}: read: {os_reason(error)}"
-        raise AskError(f"reading from udp connection failed. err:'{reason}'") from None
-    return answer[:READ_BYTES].decode("utf-8", "replace")
+        raise RequestError(f"reading from udp connection failed. err:'{reason}'") from None
+    return response[:READ_BYTES].decode("utf-8", "replace")
 
 
-async def one_answer(
+async def exchange_datagram(
     ctx: ContainerContext, address: str, port: int, data: bytes, timeout_s: float | None
 ) -> bytes:
     """Send a datagram and return what comes back; raises OSError, TimeoutError without errno."""
     transport, protocol = await ctx.network.create_datagram_endpoint(
-        _OneAnswer, remote_addr=(address or "127.0.0.1", port)
+        _OneReply, remote_addr=(address or "127.0.0.1", port)
     )
     try:
         transport.sendto(data)
         async with asyncio.timeout(timeout_s):
-            return await protocol.answer
+            return await protocol.response
     finally:
         transport.close()

@@ -34,18 +34,18 @@ async def run(ctx: ContainerContext, options: Options) -> int:
     """Serve until SIGTERM."""
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        answer = file_answer(ctx, unquote(request.path))
-        answer.headers.update(_HEADERS)
-        return answer
+        response = file_response(ctx, unquote(request.path))
+        response.headers.update(_HEADERS)
+        return response
 
     return await serve(ctx, handle, options.number("port"))
 
 
-def file_answer(ctx: ContainerContext, asked: str) -> web.Response:
+def file_response(ctx: ContainerContext, url_path: str) -> web.Response:
     """The answer of Go's ``http.FileServer`` with the container's root."""
-    path = posixpath.normpath(f"/{asked.lstrip('/')}")
+    path = posixpath.normpath(f"/{url_path.lstrip('/')}")
     if ctx.files.is_dir(path):
-        if not asked.endswith("/"):
+        if not url_path.endswith("/"):
             return Response(status=301, headers={"Location": f"{posixpath.basename(path)}/"})
         index = posixpath.join(path, "index.html")
         if not ctx.files.exists(index):

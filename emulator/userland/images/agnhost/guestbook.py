@@ -8,7 +8,11 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.images.agnhost.asking import AskError, address_of_name, ask
+from podwire.emulator.userland.images.agnhost.asking import (
+    RequestError,
+    address_of_name,
+    send_request,
+)
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port
 from podwire.emulator.userland.images.agnhost.core.guest_store import GuestStore, GuestStoreError
@@ -78,9 +82,9 @@ class _Guestbook:
                 await address_of_name(self._ctx, primary)
                 failed = "encountered error while registering to primary"
                 log(self._ctx, f"Registering to primary: {where}/register?host={own}")
-                answer = await ask(self._ctx, f"http://{where}/register?host={own}")
-                self._store.values = dict(json.loads(answer.body)["data"])
-            except (AskError, ValueError, KeyError, TypeError) as error:
+                response = await send_request(self._ctx, f"http://{where}/register?host={own}")
+                self._store.values = dict(json.loads(response.body)["data"])
+            except (RequestError, ValueError, KeyError, TypeError) as error:
                 log(self._ctx, f"{failed}: {error}. Retrying in 1s.")
                 await asyncio.sleep(RETRY_S)
                 continue
@@ -116,10 +120,12 @@ class _Guestbook:
         request = f"set?key={quote(key)}&value={quote(value)}"
         for replica in self._store.replicas:
             try:
-                await ask(self._ctx, f"http://{join_host_port(replica, self._port)}/{request}")
-            except AskError as error:
-                said = f"encountered error while propagating to replica '{replica}': {error}"
-                return error_response(said, 417)
+                await send_request(
+                    self._ctx, f"http://{join_host_port(replica, self._port)}/{request}"
+                )
+            except RequestError as error:
+                message = f"encountered error while propagating to replica '{replica}': {error}"
+                return error_response(message, 417)
         return text_response(marshal_map({"message": "Updated"}))
 
     async def _front(self, command: str, key: str, value: str) -> web.Response:
@@ -132,11 +138,11 @@ class _Guestbook:
         host = "agnhost-primary" if command == "set" else "agnhost-replica"
         try:
             await address_of_name(self._ctx, host)
-        except AskError as error:
+        except RequestError as error:
             return error_response(f"host and/or port param are invalid. {error}", 400)
         request = f"{command}?key={quote(key)}&value={quote(value)}"
         try:
-            answer = await ask(self._ctx, f"http://{host}:{self._port}/{request}")
-        except AskError as error:
+            response = await send_request(self._ctx, f"http://{host}:{self._port}/{request}")
+        except RequestError as error:
             return error_response(f"encountered error: {error}", 417)
-        return text_response(answer.text)
+        return text_response(response.text)

@@ -43,8 +43,8 @@ async def _poll(ctx: ContainerContext, interval_s: int) -> int:
             shown = base64.urlsafe_b64encode(salted).decode().rstrip("=")
             log(ctx, f"authz_header={shown}")
             try:
-                answer = await client.raw("GET", "/healthz")
-                problem = "" if answer.status == 200 else f"status {answer.status}"
+                response = await client.raw("GET", "/healthz")
+                problem = "" if response.status == 200 else f"status {response.status}"
             except PodwireError as error:
                 problem = str(error)
             if problem:

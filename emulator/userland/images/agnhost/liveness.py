@@ -68,24 +68,24 @@ async def _fail(
     slept = f"Slept for {wanted.time} secs\n".encode()
     if request.path == "/sleep-headers":
         await asyncio.sleep(wanted.time)
-    answer = web.StreamResponse(status=wanted.code)
-    answer.content_type = "text/plain"
-    await answer.prepare(request)
+    response = web.StreamResponse(status=wanted.code)
+    response.content_type = "text/plain"
+    await response.prepare(request)
     if request.path == "/sleep-headers":
-        await answer.write(slept)
+        await response.write(slept)
     interval_s = 0 if request.path in ("/sleep-headers", "/disconnect-body") else wanted.interval
     for _ in range(wanted.size):
         await asyncio.sleep(interval_s)
         words = (f"{ctx.rng.getrandbits(64):16x}" for _ in range(64))
-        await answer.write("".join(words).encode())
+        await response.write("".join(words).encode())
     if request.path == "/sleep-body":
-        await answer.write(f"Sleeping for {wanted.time} secs\n".encode())
+        await response.write(f"Sleeping for {wanted.time} secs\n".encode())
         await asyncio.sleep(wanted.time)
-        await answer.write(slept)
+        await response.write(slept)
     elif request.path == "/disconnect-body":
-        await answer.write(b"Disconnecting\n")
+        await response.write(b"Disconnecting\n")
         if request.transport is not None:
             request.transport.close()
-        return answer
-    await answer.write_eof()
-    return answer
+        return response
+    await response.write_eof()
+    return response

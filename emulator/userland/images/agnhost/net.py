@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import split_host_port
 from podwire.emulator.userland.images.agnhost.asking import (
-    AskError,
+    RequestError,
     address_of_name,
     connect_reason,
     os_reason,
@@ -65,13 +65,13 @@ async def run(ctx: ContainerContext, options: Options) -> int:
 
 
 async def _once(ctx: ContainerContext, runners: _Runners, options: Options) -> int:
-    said: list[str] = []
+    message: list[str] = []
     status = 0
     try:
-        await runners.run(options.text("runner"), options.text("options"), said)
+        await runners.run(options.text("runner"), options.text("options"), message)
     except RunnerError as error:
         status = fatal(ctx, f"Error: {error}")
-    ctx.stdout.write("\n".join(("output:", "", *said, "")).encode())
+    ctx.stdout.write("\n".join(("output:", "", *message, "")).encode())
     return status
 
 
@@ -82,14 +82,14 @@ async def _listen(ctx: ContainerContext, runners: _Runners, address: str) -> int
             return not_found()
         if len(words) != 3:
             return error_response(f"invalid request to run: [{' '.join(words)}]", 400)
-        said: list[str] = []
+        message: list[str] = []
         body = (await body_of(request)).decode("utf-8", "replace")
         try:
-            await runners.run(words[2], body, said)
+            await runners.run(words[2], body, message)
         except RunnerError as error:
-            output = "\n".join(("output:", "", *said, ""))
+            output = "\n".join(("output:", "", *message, ""))
             return error_response(f"Error from runner: {error}\n{output}", 500)
-        return text_response("\n".join(("ok", "output:", "", *said, "")))
+        return text_response("\n".join(("ok", "output:", "", *message, "")))
 
     try:
         host, port = split_host_port(address)
@@ -113,24 +113,24 @@ class _Runners:
             self._leaked.close()
             self._leaked = None
 
-    async def run(self, name: str, options: str, said: list[str]) -> None:
-        """Run to the end and say in ``said`` what happens; raises RunnerError."""
+    async def run(self, name: str, options: str, message: list[str]) -> None:
+        """Run to the end and say in ``message`` what happens; raises RunnerError."""
         try:
             if name == SERVER:
-                await self._server(read_options(options, ServerOptions()), said)
+                await self._server(read_options(options, ServerOptions()), message)
             elif name == CLIENT:
-                await self._client(read_options(options, ClientOptions()), said)
+                await self._client(read_options(options, ClientOptions()), message)
             else:
                 raise RunnerError(f"Invalid runner: '{name}', see --help")
-        except (ValueError, AskError) as error:
+        except (ValueError, RequestError) as error:
             raise RunnerError(str(error)) from None
         except TimeoutError:
             raise RunnerError("read tcp: i/o timeout") from None
         except OSError as error:
             raise RunnerError(os_reason(error)) from None
 
-    async def _server(self, options: ServerOptions, said: list[str]) -> None:
-        note = said.append
+    async def _server(self, options: ServerOptions, message: list[str]) -> None:
+        note = message.append
         note(f"# closewait.go:87: Run {shown(options)}")
         host, port = await self._endpoint(options.LocalAddr)
         accepted: asyncio.Future[asyncio.StreamWriter]
@@ -158,8 +158,8 @@ class _Runners:
             writer.close()
         note("# closewait.go:122: Done")
 
-    async def _client(self, options: ClientOptions, said: list[str]) -> None:
-        note = said.append
+    async def _client(self, options: ClientOptions, message: list[str]) -> None:
+        note = message.append
         note(f"# closewait.go:166: Run {shown(options)}")
         host, port = await self._endpoint(options.RemoteAddr)
         try:

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.images.agnhost.asking import (
-    AskError,
+    RequestError,
     address_of_name,
-    ask,
     os_reason,
+    send_request,
 )
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core import netexec as texts
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map
-from podwire.emulator.userland.images.agnhost.datagrams import AnswerDatagrams, exchange
+from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder, exchange
 from podwire.emulator.userland.images.agnhost.serving import (
     client_of,
     error_response,
@@ -55,8 +55,8 @@ UPLOADS: Final = "/uploads"
 async def run(ctx: ContainerContext, options: Options) -> int:
     """Serve until SIGTERM or /exit."""
     if options.number("sctp-port") != -1:
-        said = f"failed to create listener for SCTP address :{options.number('sctp-port')}"
-        return fatal(ctx, f"Error occurred: {said}:protocol not supported")
+        message = f"failed to create listener for SCTP address :{options.number('sctp-port')}"
+        return fatal(ctx, f"Error occurred: {message}:protocol not supported")
     tls = None
     if certificate := options.text("tls-cert-file"):
         try:
@@ -64,8 +64,8 @@ async def run(ctx: ContainerContext, options: Options) -> int:
         except CertificateError as error:
             return fatal(ctx, str(error))
     delay_s = options.number("delay-shutdown")
-    said = f"Sleeping {delay_s} seconds before terminating..."
-    async with stopping_later(ctx, delay_s, said) as inner:
+    message = f"Sleeping {delay_s} seconds before terminating..."
+    async with stopping_later(ctx, delay_s, message) as inner:
         server = _NetExec(inner, ctx.stop, options.text("http-override"))
         try:
             failure = await server.listen(options)
@@ -103,7 +103,7 @@ class _NetExec:
         for address in addresses:
             try:
                 transport, _ = await self._ctx.network.create_datagram_endpoint(
-                    lambda: AnswerDatagrams(self._answer), local_addr=(address, port)
+                    lambda: DatagramResponder(self._answer), local_addr=(address, port)
                 )
             except OSError as error:
                 where = join_host_port(address, str(port))
@@ -119,10 +119,10 @@ class _NetExec:
             transport.close()
 
     def _answer(self, data: bytes, client: str) -> bytes:
-        answer, said = texts.datagram_answer(data, self._ctx.hostname, client)
-        if said:
-            log(self._ctx, said)
-        return answer.encode()
+        response, message = texts.datagram_response(data, self._ctx.hostname, client)
+        if message:
+            log(self._ctx, message)
+        return response.encode()
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one HTTP request."""
@@ -174,18 +174,18 @@ class _NetExec:
         running_s = ctx.clock.monotonic() - self._began
         return text_response(f"NOW: {texts.go_time(ctx.clock.time(), running_s)}")
 
-    def _echo(self, request: web.BaseRequest, said: str, code: str) -> web.Response:
-        log(self._ctx, f"GET /echo?msg={said}&code={code}")
+    def _echo(self, request: web.BaseRequest, message: str, code: str) -> web.Response:
+        log(self._ctx, f"GET /echo?msg={message}&code={code}")
         status = texts.status_code(code, 200)
         # Go's server gives up such an answer.
-        return text_response(said, status) if 100 <= status <= 999 else hang_up(request)
+        return text_response(message, status) if 100 <= status <= 999 else hang_up(request)
 
     def _header(self, request: web.BaseRequest, key: str) -> web.Response:
         if key:
             log(self._ctx, f"GET /header?key={key}")
             return text_response(request.headers.get(key, ""))
         log(self._ctx, "GET /header")
-        return text_response(texts.headers_answer(request.headers.items()))
+        return text_response(texts.headers_response(request.headers.items()))
 
     def _redirect(self, request: web.BaseRequest, location: str, code: str) -> web.Response:
         log(self._ctx, f"{request.method} /redirect?msg={location}&code={code}")
@@ -209,9 +209,9 @@ class _NetExec:
             stderr=output,
             interrupt=asyncio.Event(),
         )
-        answer = texts.shell_answer(output.text, status)
-        log(self._ctx, f"Output: {answer}")
-        return text_response(answer)
+        response = texts.shell_response(output.text, status)
+        log(self._ctx, f"Output: {response}")
+        return text_response(response)
 
     async def _upload(self, request: web.BaseRequest) -> web.Response:
         data = await _uploaded(request)
@@ -256,7 +256,7 @@ class _NetExec:
             address = await address_of_name(self._ctx, dial.host)
         except texts.RequestError as error:
             return error_response(str(error), 400)
-        except AskError as error:
+        except RequestError as error:
             return error_response(f"host and/or port param are invalid. {error}", 400)
         responses: list[str] = []
         errors: list[str] = []
@@ -265,18 +265,18 @@ class _NetExec:
             try:
                 last = await self._try(dial, address)
                 responses.append(last)
-            except AskError as error:
+            except RequestError as error:
                 last = ""
                 errors.append(str(error))
         return text_response(texts.dialed(responses, errors, last))
 
     async def _try(self, dial: texts.Dial, address: str) -> str:
         if dial.protocol == "sctp":
-            raise AskError("sctp dial failed. err:protocol not supported")
+            raise RequestError("sctp dial failed. err:protocol not supported")
         if dial.protocol == "udp":
             return await exchange(self._ctx, address, dial.port, dial.request.encode())
         where = join_host_port(address, str(dial.port))
-        return (await ask(self._ctx, f"http://{where}/{dial.request}")).text
+        return (await send_request(self._ctx, f"http://{where}/{dial.request}")).text
 
 
 async def _uploaded(request: web.BaseRequest) -> bytes | None:

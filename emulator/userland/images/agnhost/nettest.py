@@ -7,7 +7,7 @@ import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.userland.images.agnhost.asking import AskError, ask
+from podwire.emulator.userland.images.agnhost.asking import RequestError, send_request
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.peers import PeerState, endpoint_urls
 from podwire.emulator.userland.images.agnhost.serving import (
@@ -39,7 +39,7 @@ FLAGS: Final = (
     Flag("delay-shutdown", 0, "Number of seconds to delay shutdown when receiving SIGTERM."),
 )
 # Upstream's pace: each look takes so long, and after the first full list there are so many.
-LOOK_S: Final = 5.0
+DISCOVERY_PERIOD_S: Final = 5.0
 PATIENCE_S: Final = 300.0
 ROUNDS: Final = 15
 
@@ -47,13 +47,13 @@ ROUNDS: Final = 15
 async def run(ctx: ContainerContext, options: Options) -> int:
     """Serve until SIGTERM or /quit, and look for the peers meanwhile."""
     delay_s = options.number("delay-shutdown")
-    said = f"Sleeping {delay_s} seconds before exit ..."
+    message = f"Sleeping {delay_s} seconds before exit ..."
     state = PeerState(ctx.hostname, options.number("peers"))
     try:
         client = in_cluster_client(ctx, "agnhost")
     except NotInClusterError as error:
         return fatal(ctx, f"Unable to create config; error: {error}")
-    async with client, stopping_later(ctx, delay_s, said) as inner:
+    async with client, stopping_later(ctx, delay_s, message) as inner:
 
         async def handle(request: web.BaseRequest) -> web.StreamResponse:
             match request.path:
@@ -69,18 +69,18 @@ async def run(ctx: ContainerContext, options: Options) -> int:
                     return text_response(state.write(body.decode("utf-8", "replace")))
             return not_found()
 
-        async with beside(_look(ctx, options, client, state)):
+        async with beside(_discover(ctx, options, client, state)):
             status = await serve(inner, handle, options.number("port"))
     return status or (EXIT_SIGTERM if ctx.stop.is_set() and not delay_s else 0)
 
 
-async def _look(
+async def _discover(
     ctx: ContainerContext, options: Options, client: RestClient, state: PeerState
 ) -> None:
     """Wait until the Service has enough endpoints, then greet all of them again and again."""
     service, namespace = options.text("service"), options.text("namespace")
     path = f"/api/v1/namespaces/{namespace}/endpoints/{service}"
-    pause_s = max(LOOK_S, state.wanted // 10)
+    pause_s = max(DISCOVERY_PERIOD_S, state.wanted // 10)
     until = ctx.clock.monotonic() + max(PATIENCE_S, state.wanted)
     while ctx.clock.monotonic() < until:
         found = await _endpoints(client, path, state)
@@ -102,10 +102,10 @@ async def _look(
 
 async def _endpoints(client: RestClient, path: str, state: PeerState) -> list[str]:
     try:
-        answer = await client.raw("GET", path)
-        if answer.status == 200:
-            return endpoint_urls(json.loads(answer.body))
-        state.note(f"Unable to read the endpoints for {path}: status {answer.status}.")
+        response = await client.raw("GET", path)
+        if response.status == 200:
+            return endpoint_urls(json.loads(response.body))
+        state.note(f"Unable to read the endpoints for {path}: status {response.status}.")
     except PodwireError as error:
         state.note(f"Unable to read the endpoints for {path}: {error}.")
     return []
@@ -114,7 +114,7 @@ async def _endpoints(client: RestClient, path: str, state: PeerState) -> list[st
 async def _greet(ctx: ContainerContext, url: str, state: PeerState) -> None:
     body = json.dumps({"Source": state.hostname, "Dest": url}, separators=(",", ":")).encode()
     try:
-        answer = await ask(ctx, f"{url}/write", body=body)
-        state.reached(str(json.loads(answer.body)["Hostname"]))
-    except (AskError, ValueError, KeyError, TypeError) as error:
+        response = await send_request(ctx, f"{url}/write", body=body)
+        state.reached(str(json.loads(response.body)["Hostname"]))
+    except (RequestError, ValueError, KeyError, TypeError) as error:
         state.note(f'Warning: unable to contact the endpoint "{url}": {error}')

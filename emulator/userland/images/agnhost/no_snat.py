@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.images.agnhost.asking import AskError, ask
+from podwire.emulator.userland.images.agnhost.asking import RequestError, send_request
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.no_snat import bad_environment, judge
+from podwire.emulator.userland.images.agnhost.core.no_snat import bad_environment, check_source
 from podwire.emulator.userland.images.agnhost.serving import client_of, not_found, query_of, serve
 from podwire.emulator.userland.workloads.go_program import text_response
 
@@ -35,12 +35,12 @@ async def run(ctx: ContainerContext, options: Options) -> int:
         problems = []
         for address in query_of(request).get("ips", "").split(","):
             try:
-                answer = await ask(ctx, f"http://{address}/whoami", timeout_s=None)
-                problems.append(judge(answer.text, pod, node))
-            except AskError as error:
+                response = await send_request(ctx, f"http://{address}/whoami", timeout_s=None)
+                problems.append(check_source(response.text, pod, node))
+            except RequestError as error:
                 problems.append(str(error))
-        said = ", ".join(filter(None, problems))
-        return text_response(said, 500 if said else 200)
+        message = ", ".join(filter(None, problems))
+        return text_response(message, 500 if message else 200)
 
     return await serve(ctx, handle, options.number("port"))
 
@@ -54,9 +54,9 @@ async def run_proxy(ctx: ContainerContext, options: Options) -> int:
         query = query_of(request)
         url = f"http://{query.get('target', '')}/checknosnat?ips={query.get('ips', '')}"
         try:
-            answer = await ask(ctx, url, timeout_s=None)
-        except AskError as error:
+            response = await send_request(ctx, url, timeout_s=None)
+        except RequestError as error:
             return text_response(f'error querying "{url}", err: {error}', 500)
-        return text_response(answer.text, answer.status)
+        return text_response(response.text, response.status)
 
     return await serve(ctx, handle, options.number("port"))

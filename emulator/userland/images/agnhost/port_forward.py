@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.userland.images.agnhost.asking import AskError, address_of_name, os_reason
+from podwire.emulator.userland.images.agnhost.asking import RequestError, address_of_name, os_reason
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag, go_int
 from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
 from podwire.emulator.userland.images.agnhost.serving import (
@@ -37,7 +37,7 @@ async def _serve_one(ctx: ContainerContext) -> int:
     try:
         host = await address_of_name(ctx, env.get("BIND_ADDRESS") or "localhost")
         port = parse_port(env.get("BIND_PORT", ""), "tcp")
-    except (AskError, ValueError) as error:
+    except (RequestError, ValueError) as error:
         ctx.print(f"Error resolving: {error}")
         return 1
     accepted: asyncio.Future[tuple[asyncio.StreamReader, asyncio.StreamWriter]]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal, parse_port
-from podwire.emulator.userland.images.agnhost.datagrams import AnswerDatagrams
+from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder
 from podwire.emulator.userland.images.agnhost.serving import listen_failed, log, serve
 from podwire.emulator.userland.workloads.go_program import text_response
 from podwire.emulator.userland.workloads.httpd import Response
@@ -68,7 +68,7 @@ async def _serve(
 async def _serve_udp(ctx: ContainerContext, port: int, text: str) -> None:
     try:
         transport, _ = await ctx.network.create_datagram_endpoint(
-            lambda: AnswerDatagrams(lambda data, client: text.encode()),
+            lambda: DatagramResponder(lambda data, client: text.encode()),
             local_addr=("0.0.0.0", port),
         )
     except OSError as error:

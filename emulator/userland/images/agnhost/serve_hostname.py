@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.datagrams import AnswerDatagrams
+from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder
 from podwire.emulator.userland.images.agnhost.serving import (
     client_of,
     fatal,
@@ -48,10 +48,10 @@ async def run(ctx: ContainerContext, options: Options) -> int:
 async def _serve_http(ctx: ContainerContext, options: Options, port: int) -> int:
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         log(ctx, f"HTTP request from {client_of(request)}")
-        answer = text_response(ctx.hostname)
+        response = text_response(ctx.hostname)
         if options.is_set("close"):
-            answer.force_close()
-        return answer
+            response.force_close()
+        return response
 
     if not options.is_set("http"):
         await ctx.stop.wait()
@@ -76,7 +76,7 @@ async def _serve_raw(ctx: ContainerContext, options: Options, port: int) -> int:
             servers.append(await ctx.network.start_server(over_tcp, "0.0.0.0", port))
         if options.is_set("udp"):
             transport, _ = await ctx.network.create_datagram_endpoint(
-                lambda: AnswerDatagrams(over_udp), local_addr=("0.0.0.0", port)
+                lambda: DatagramResponder(over_udp), local_addr=("0.0.0.0", port)
             )
             servers.append(transport)
         await ctx.stop.wait()

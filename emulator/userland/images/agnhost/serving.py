@@ -67,9 +67,9 @@ def client_of(request: web.BaseRequest) -> str:
 
 def error_response(text: str, status: int) -> web.Response:
     """The answer of Go's ``http.Error``."""
-    answer = text_response(f"{text}\n", status)
-    answer.headers["X-Content-Type-Options"] = "nosniff"
-    return answer
+    response = text_response(f"{text}\n", status)
+    response.headers["X-Content-Type-Options"] = "nosniff"
+    return response
 
 
 def hang_up(request: web.BaseRequest) -> web.Response:
@@ -119,7 +119,7 @@ async def beside(work: Coroutine[Any, Any, None]) -> AsyncIterator[None]:
 
 @contextlib.asynccontextmanager
 async def stopping_later(
-    ctx: ContainerContext, delay_s: float, said: str
+    ctx: ContainerContext, delay_s: float, message: str
 ) -> AsyncIterator[ContainerContext]:
     """The same container, whose ``stop`` is set ``delay_s`` after the real one."""
     inner = replace(ctx, stop=asyncio.Event())
@@ -127,7 +127,7 @@ async def stopping_later(
     async def wait() -> None:
         await ctx.stop.wait()
         if delay_s > 0:
-            log(ctx, said)
+            log(ctx, message)
             await asyncio.sleep(delay_s)
         inner.stop.set()
 

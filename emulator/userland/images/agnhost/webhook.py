@@ -85,14 +85,18 @@ async def _serve(
             return text_response("ok")
         body = await body_of(request)
         try:
-            asked = json.loads(body)
-            answer = await review(request.path, asked["request"])
+            received = json.loads(body)
+            response = await review(request.path, received["request"])
         except (ValueError, KeyError, TypeError) as error:
             return error_response(f"Request could not be decoded: {error}", 400)
-        if answer is None:
+        if response is None:
             return not_found()
-        answer["uid"] = asked["request"].get("uid", "")
-        found = {"kind": asked["kind"], "apiVersion": asked["apiVersion"], "response": answer}
+        response["uid"] = received["request"].get("uid", "")
+        found = {
+            "kind": received["kind"],
+            "apiVersion": received["apiVersion"],
+            "response": response,
+        }
         return Response(
             body=json.dumps(found).encode(), headers={"Content-Type": "application/json"}
         )

@@ -44,7 +44,7 @@ async def color(ctx: ContainerContext) -> int:
         namespace, client = _namespace(ctx), "{}:{}".format(*peer_of(request))
         own = ctx.hostname.partition("-")[0]
         name = f"pod {namespace}/{ctx.hostname}" if namespace else ctx.hostname
-        said = (
+        message = (
             f"{_CIRCLES.get(namespace, '')}{_CIRCLES.get(own, '')}This is {name} on linux/amd64, "
             f"serving {html.escape(request.raw_path)} for {client}."
         )
@@ -53,7 +53,7 @@ async def color(ctx: ContainerContext) -> int:
             f'<!DOCTYPE html>\r<html>\r<body style="background: {namespace}; text-align: center;">'
             '\r<div style="padding: 4em;"></div>\r'
             f'<span style="padding: 4em; background: {own};">\r'
-            f'<span style="padding: 2px; background: white;">\r{said}\n'
+            f'<span style="padding: 2px; background: white;">\r{message}\n'
             "</span>\r</span>\r</body>\r</html>\r"
         )
         version = request.version

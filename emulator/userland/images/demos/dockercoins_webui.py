@@ -68,19 +68,19 @@ class WebUi:
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         path = path_of(request.raw_path)
         if request.method not in ("GET", "HEAD") or path is None:
-            return _answer(404, _no_page(request), "text/html; charset=utf-8")
+            return _response(404, _no_page(request), "text/html; charset=utf-8")
         if path == "/":
             text = b"Found. Redirecting to /index.html"
-            return _answer(302, text, "text/plain; charset=utf-8", Location="/index.html")
+            return _response(302, text, "text/plain; charset=utf-8", Location="/index.html")
         if path == "/json":
-            return _answer(200, await self._counters(), "application/json; charset=utf-8")
+            return _response(200, await self._counters(), "application/json; charset=utf-8")
         files, target = self._ctx.files, DOCUMENT_ROOT + path
         if files.exists(target) and not files.is_dir(target):
             kind = type_of(target)
             if kind.startswith("text/"):
                 kind += "; charset=UTF-8"
-            return _answer(200, files.read(target), kind)
-        return _answer(404, _no_page(request), "text/html; charset=utf-8")
+            return _response(200, files.read(target), kind)
+        return _response(404, _no_page(request), "text/html; charset=utf-8")
 
     async def _counters(self) -> bytes:
         """The document for the chart; while Redis is away, this waits."""
@@ -119,7 +119,7 @@ def _no_page(request: web.BaseRequest) -> bytes:
     return f"<!DOCTYPE html>\n<title>Error</title>\n{line}\n".encode()
 
 
-def _answer(status: int, body: bytes, kind: str, **headers: str) -> web.Response:
+def _response(status: int, body: bytes, kind: str, **headers: str) -> web.Response:
     return Response(
         status=status,
         body=body,

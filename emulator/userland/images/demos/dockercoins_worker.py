@@ -30,7 +30,7 @@ from podwire.emulator.userland.workloads.redis_client import PORT, RedisClient, 
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
-    from podwire.emulator.userland.workloads.redis_client import Answer
+    from podwire.emulator.userland.workloads.redis_client import Reply
 
 REPORT_S: Final = 1.0
 RESTART_S: Final = 10.0
@@ -96,7 +96,7 @@ class Worker:
         while True:
             if self._ctx.clock.monotonic() >= report_at:
                 self._log("INFO", f"{done} units of work done, updating hash counter")
-                await self._ask_redis("INCRBY", "hashes", done)
+                await self._call_redis("INCRBY", "hashes", done)
                 done, report_at = 0, self._ctx.clock.monotonic() + REPORT_S
             await self._unit()
             done += 1
@@ -110,10 +110,10 @@ class Worker:
         if not found.startswith("0"):
             return
         self._log("INFO", f"Coin found: {found[:8]}...")
-        if not await self._ask_redis("HSET", "wallet", found, data):
+        if not await self._call_redis("HSET", "wallet", found, data):
             self._log("INFO", "We already had that coin")
 
-    async def _ask_redis(self, *words: str | bytes | int) -> Answer:
+    async def _call_redis(self, *words: str | bytes | int) -> Reply:
         """Send a command; like the library, connect anew once if the connection has ended."""
         try:
             if self._redis is not None and not self._redis.lost.is_set():

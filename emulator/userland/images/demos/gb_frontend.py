@@ -125,12 +125,12 @@ async def apache(ctx: ContainerContext, roles: tuple[str, str]) -> int:
         response.headers["Server"] = "Apache/2.4.10 (Debian)"
         response.headers["Date"] = email.utils.formatdate(ctx.clock.time(), usegmt=True)
         size = len(response.body) if isinstance(response.body, bytes) else 0
-        version, asked = request.version, request.headers
+        version, request_headers = request.version, request.headers
         ctx.print(
             f"{peer_of(request)[0]} - - [{log_time(ctx.clock.time())}] "
             f'"{request.method} {request.raw_path} HTTP/{version.major}.{version.minor}" '
-            f'{response.status} {size} "{asked.get("Referer", "-")}" '
-            f'"{asked.get("User-Agent", "-")}"'
+            f'{response.status} {size} "{request_headers.get("Referer", "-")}" '
+            f'"{request_headers.get("User-Agent", "-")}"'
         )
         return response
 

@@ -25,13 +25,13 @@ _HEADERS: Final = {
 # The original adds a million square roots for each request; half of them is load enough.
 # Between two stretches, what else runs on the node has its turn.
 _ROOTS: Final = 500_000
-_STRETCH: Final = 10_000
+_BATCH: Final = 10_000
 
 
 async def _work() -> float:
     x = 0.0001
-    for _ in range(_ROOTS // _STRETCH):
-        for _ in range(_STRETCH):
+    for _ in range(_ROOTS // _BATCH):
+        for _ in range(_BATCH):
             x += math.sqrt(x)
         await asyncio.sleep(0)
     return x

@@ -38,8 +38,8 @@ def _program(version: str) -> Program:
                 f"Running On: {ctx.hostname} | Total Requests: {requests} | "
                 f"App Uptime: {round(now - began, 3):g} seconds | Log Time: {_date(now)}"
             )
-            said = f"Hello Kubernetes bootcamp! | Running on: {ctx.hostname} | v={version}\n"
-            return Response(body=said.encode(), headers={"Content-Type": "text/plain"})
+            message = f"Hello Kubernetes bootcamp! | Running on: {ctx.hostname} | v={version}\n"
+            return Response(body=message.encode(), headers={"Content-Type": "text/plain"})
 
         ctx.print(
             f"Kubernetes Bootcamp App Started At: {_date(began)} | Running On:  {ctx.hostname} \n"

@@ -19,8 +19,8 @@ PORT: Final = 8080
 FIRST_ERROR: Final = 5
 
 
-def program(said: str, first_error: int = 0, failure: str = "") -> Program:
-    """A server that says ``said`` and its name, and from ``first_error`` on only ``failure``."""
+def program(message: str, first_error: int = 0, failure: str = "") -> Program:
+    """A server that says ``message`` and its name, and from ``first_error`` on only ``failure``."""
 
     async def node(ctx: ContainerContext) -> int:
         """Answer every request on port 8080."""
@@ -33,7 +33,7 @@ def program(said: str, first_error: int = 0, failure: str = "") -> Program:
             if first_error and requests >= first_error:
                 text = failure.format(host=ctx.hostname)
                 return node_response(ctx, request, text, status=500)
-            return node_response(ctx, request, f"{said} {ctx.hostname}\n")
+            return node_response(ctx, request, f"{message} {ctx.hostname}\n")
 
         ctx.print("Kubia server starting...")
         return await listen_and_serve(ctx, handle, PORT)
@@ -44,11 +44,11 @@ def program(said: str, first_error: int = 0, failure: str = "") -> Program:
 def _at_tag(image: Image, tag: str) -> Image:
     if tag == "latest":
         return image
-    said = f"This is {tag} running in pod"
+    message = f"This is {tag} running in pod"
     if tag == "v3":
         failure = "Some internal error has occurred! This is pod {host}\n"
-        return replace(image, programs={"node": program(said, FIRST_ERROR, failure)})
-    return replace(image, programs={"node": program(said)})
+        return replace(image, programs={"node": program(message, FIRST_ERROR, failure)})
+    return replace(image, programs={"node": program(message)})
 
 
 IMAGE: Final = Image(

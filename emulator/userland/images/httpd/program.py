@@ -12,7 +12,13 @@ from urllib.parse import unquote
 
 from podwire.emulator.base.patterns import Pattern
 from podwire.emulator.userland.images.httpd.core.config import ROOT, load
-from podwire.emulator.userland.images.httpd.core.site import Answer, Asked, FilePart, Forward, Site
+from podwire.emulator.userland.images.httpd.core.site import (
+    FilePart,
+    Forward,
+    RequestInfo,
+    Site,
+    SiteResponse,
+)
 from podwire.emulator.userland.images.httpd.core.syntax import ConfigError
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
@@ -90,28 +96,30 @@ class _Httpd:
         number = 8 if client else 1
         self.write(self._errors, f"[{date}] [{source}] [pid {number}:tid {number}] {process}{text}")
 
-    def _asked(self, request: web.BaseRequest) -> Asked:
+    def _request_info(self, request: web.BaseRequest) -> RequestInfo:
         here = request.transport.get_extra_info("sockname") if request.transport else None
         headers = {name.lower(): value for name, value in request.headers.items()}
         client = peer_of(request)[0]
-        return Asked(request.method, request.raw_path, headers, client, here[1] if here else 80)
+        return RequestInfo(
+            request.method, request.raw_path, headers, client, here[1] if here else 80
+        )
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Answer one request."""
-        asked = self._asked(request)
-        found = self._site.answer(asked)
+        info = self._request_info(request)
+        found = self._site.respond(info)
         if isinstance(found, Forward):
-            found = await self._forward(request, asked, found)
-        return self._response(request, asked, found, close=found.status in (400, 501))
+            found = await self._forward(request, info, found)
+        return self._response(request, info, found, close=found.status in (400, 501))
 
     def page(self, request: web.BaseRequest, status: int) -> web.StreamResponse:
         """The answer to a request that could not be parsed."""
-        asked = self._asked(request)
-        found = self._site.failure(500 if status == 500 else 400, asked)
-        return self._response(request, asked, found, close=True)
+        info = self._request_info(request)
+        found = self._site.failure(500 if status == 500 else 400, info)
+        return self._response(request, info, found, close=True)
 
     def _response(
-        self, request: web.BaseRequest, asked: Asked, found: Answer, *, close: bool
+        self, request: web.BaseRequest, info: RequestInfo, found: SiteResponse, *, close: bool
     ) -> web.Response:
         client = "{}:{}".format(*peer_of(request))
         for source, text in found.errors:
@@ -121,7 +129,7 @@ class _Httpd:
         extra = []
         if close or not request.keep_alive:
             extra = [("Connection", "close")]
-        elif "keep-alive" in asked.headers.get("connection", "").lower():
+        elif "keep-alive" in info.headers.get("connection", "").lower():
             extra = [("Keep-Alive", KEEP_ALIVE), ("Connection", "Keep-Alive")]
         # The type comes last.
         at = next((i for i, each in enumerate(headers) if each[0] == "Content-Type"), len(headers))
@@ -130,7 +138,7 @@ class _Httpd:
         response = Response(status=found.status, reason=found.reason, headers=headers, body=body)
         if close:
             response.force_close()
-        self._log_access(request, asked, found)
+        self._log_access(request, info, found)
         return response
 
     def _part(self, part: FilePart) -> bytes | AsyncIterator[bytes]:
@@ -144,26 +152,26 @@ class _Httpd:
 
         return parts()
 
-    def _log_access(self, request: web.BaseRequest, asked: Asked, found: Answer) -> None:
+    def _log_access(self, request: web.BaseRequest, info: RequestInfo, found: SiteResponse) -> None:
         version = request.version
-        sent = 0 if asked.method == "HEAD" else found.size
+        sent = 0 if info.method == "HEAD" else found.size
         now, headers = self._ctx.clock.time(), {k.lower(): v for k, v in found.headers}
         values = {
-            "h": asked.client,
-            "a": asked.client,
+            "h": info.client,
+            "a": info.client,
             "t": f"[{log_time(now)}]",
-            "r": f"{asked.method} {asked.target} HTTP/{version.major}.{version.minor}",
+            "r": f"{info.method} {info.target} HTTP/{version.major}.{version.minor}",
             "s": str(found.status),
             "b": str(sent or "-"),
             "B": str(sent),
             "O": str(sent + sum(len(k) + len(v) + 4 for k, v in found.headers)),
-            "m": asked.method,
-            "U": found.uri or _clean(asked.target),
-            "q": f"?{asked.target.partition('?')[2]}" if "?" in asked.target else "",
+            "m": info.method,
+            "U": found.uri or _clean(info.target),
+            "q": f"?{info.target.partition('?')[2]}" if "?" in info.target else "",
             "H": f"HTTP/{version.major}.{version.minor}",
-            "p": str(asked.port),
-            "v": self._site.server(asked).last("servername", self._ctx.hostname).partition(":")[0],
-            "V": asked.headers.get("host", self._ctx.hostname).partition(":")[0],
+            "p": str(info.port),
+            "v": self._site.server(info).last("servername", self._ctx.hostname).partition(":")[0],
+            "V": info.headers.get("host", self._ctx.hostname).partition(":")[0],
             "P": "8",
             "D": "0",
             "T": "0",
@@ -173,33 +181,35 @@ class _Httpd:
         def filled(match: re.Match[str]) -> str:
             name, letter = match[1], match[2]
             if letter == "i":
-                return asked.headers.get(name.lower(), "-")
+                return info.headers.get(name.lower(), "-")
             if letter == "o":
                 return headers.get(name.lower(), "-")
             return values.get(letter, "-")
 
-        for setting in self._site.server(asked).settings:
+        for setting in self._site.server(info).settings:
             if setting.name in ("customlog", "transferlog"):
                 wanted = setting.args[1] if len(setting.args) > 1 else COMMON
                 line = _FIELD.sub(filled, self._formats.get(wanted, wanted))
                 self.write(setting.args[0], line.replace("\\t", "\t"))
 
-    async def _forward(self, request: web.BaseRequest, asked: Asked, to: Forward) -> Answer:
+    async def _forward(
+        self, request: web.BaseRequest, info: RequestInfo, to: Forward
+    ) -> SiteResponse:
         """Pass a request on; what cannot be reached gives 503, what answers wrongly 502."""
         body = await body_of(request)
         place = to.host if to.port == 80 else f"{to.host}:{to.port}"
-        here = asked.headers.get("host", "")
+        here = info.headers.get("host", "")
         headers = [("Host", here if to.preserve_host else place)]
         headers += [
             (name, value)
             for name, value in request.headers.items()
             if name.lower() not in _HOP_BY_HOP | {"host", "x-forwarded-for"}
         ]
-        before = asked.headers.get("x-forwarded-for")
-        client = f"{before}, {asked.client}" if before else asked.client
+        before = info.headers.get("x-forwarded-for")
+        client = f"{before}, {info.client}" if before else info.client
         headers += [("X-Forwarded-For", client), ("X-Forwarded-Host", here)]
         headers += [("X-Forwarded-Server", self._ctx.hostname), ("Connection", "close")]
-        if body or asked.method in ("POST", "PUT", "PATCH"):
+        if body or info.method in ("POST", "PUT", "PATCH"):
             headers.append(("Content-Length", str(len(body))))
         try:
             async with (
@@ -207,20 +217,20 @@ class _Httpd:
                 Exchange(self._ctx.network, to.host, to.port) as exchange,
             ):
                 await exchange.connect()
-                await exchange.send(asked.method, to.target, headers, body)
+                await exchange.send(info.method, to.target, headers, body)
                 head = await exchange.head()
-                parts = [part async for part in exchange.body(asked.method, head)]
+                parts = [part async for part in exchange.body(info.method, head)]
         except TimeoutError:
             line = "AH01102: error reading status line from remote server"
-            return self._site.failure(504, asked, ("proxy_http:error", f"{line} {place}"))
+            return self._site.failure(504, info, ("proxy_http:error", f"{line} {place}"))
         except (EmptyReplyError, BadReplyError, ShortBodyError):
             line = "AH01102: error reading status line from remote server"
-            return self._site.failure(502, asked, ("proxy_http:error", f"{line} {place}"))
+            return self._site.failure(502, info, ("proxy_http:error", f"{line} {place}"))
         except OSError as error:
             reason = error.strerror or str(error)
             line = f"AH00957: http: attempt to connect to {place} failed: {reason}"
-            return self._site.failure(503, asked, ("proxy:error", line))
-        answer = b"".join(parts)
+            return self._site.failure(503, info, ("proxy:error", line))
+        content = b"".join(parts)
         kept = [each for each in head.headers if each[0].lower() not in _HOP_BY_HOP]
         for at, (name, value) in enumerate(kept):
             if name.lower() == "location":
@@ -228,7 +238,7 @@ class _Httpd:
                     if value.startswith(url):
                         kept[at] = (name, f"http://{here}{path}{value[len(url) :]}")
         kept = [each for each in kept if each[0].lower() not in ("date", "server")]
-        return Answer(head.status, [*kept, ("Content-Length", str(len(answer)))], answer)
+        return SiteResponse(head.status, [*kept, ("Content-Length", str(len(content)))], content)
 
     async def run(self) -> int:
         """Serve until SIGTERM, or SIGWINCH, which the image asks for."""

@@ -60,7 +60,7 @@ class KeyGen:
         """Settings and the last lines."""
         return {"config": self.config, "history": list(self._history)}
 
-    def _say(self, text: str) -> None:
+    def _report(self, text: str) -> None:
         self._log(text)
         self._history.append({"id": self._lines, "data": text})
         self._lines += 1
@@ -90,15 +90,15 @@ class KeyGen:
             return bool(config["exitOnComplete"])
         number, total = self._runs, config["numToGen"]
         self._runs += 1
-        self._say(f"(ID {number}) Workload starting")
+        self._report(f"(ID {number}) Workload starting")
         began, made = self._ctx.clock.time(), 0
         while not (total and made >= total):
             if config["timeToRun"] and self._ctx.clock.time() - began >= config["timeToRun"]:
                 break
             await asyncio.sleep(KEY_S)
             made += 1
-            self._say(f"(ID {number} {made}/{total or 'Inf'}) Item done: {self._key()}")
-        self._say(f"(ID {number}) Workload exiting")
+            self._report(f"(ID {number} {made}/{total or 'Inf'}) Item done: {self._key()}")
+        self._report(f"(ID {number}) Workload exiting")
         return bool(config["exitOnComplete"])
 
     def _key(self) -> str:
@@ -111,18 +111,18 @@ class KeyGen:
             try:
                 status, body = await self._post(url)
             except (OSError, ValueError, EmptyReplyError, BadReplyError, ShortBodyError) as error:
-                self._say(f"Error dequeuing: {error}")
+                self._report(f"Error dequeuing: {error}")
                 await asyncio.sleep(KEY_S)
                 continue
             if status == 204:
-                self._say("No items in queue: exiting")
+                self._report("No items in queue: exiting")
                 return
             if status != 200:
-                self._say(f"Error dequeuing: {status}")
+                self._report(f"Error dequeuing: {status}")
                 await asyncio.sleep(KEY_S)
                 continue
             await asyncio.sleep(KEY_S)
-            self._say(f"(Item {_id_of(body)}) Item done: {self._key()}")
+            self._report(f"(Item {_id_of(body)}) Item done: {self._key()}")
 
     async def _post(self, url: str) -> tuple[int, bytes]:
         place = Url.parse(url)

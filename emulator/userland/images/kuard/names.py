@@ -13,7 +13,7 @@ import dns.rdataclass
 import dns.rdatatype
 
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
-from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.exchange import send_queries
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
 TIMEOUT_S = 2.0
 
 
-class QuestionError(Exception):
+class QueryError(Exception):
     """There is no such type or name, or no server answers."""
 
 
-async def ask_for(ctx: ContainerContext, kind: str, name: str) -> str:
+async def resolve(ctx: ContainerContext, kind: str, name: str) -> str:
     """The first reply with an answer, of the names in the search list and the name itself."""
     try:
         text = ctx.files.read("/etc/resolv.conf").decode("utf-8", "replace")
     except OSError:
-        raise QuestionError("open /etc/resolv.conf: no such file or directory") from None
+        raise QueryError("open /etc/resolv.conf: no such file or directory") from None
     config = parse_resolv_conf(text)
     try:
         rdtype = dns.rdatatype.from_text(kind.upper())
     except dns.exception.DNSException:
-        raise QuestionError(f"Unknown DNS type: {kind}") from None
+        raise QueryError(f"Unknown DNS type: {kind}") from None
     names = [name or "."]
     if not names[0].endswith("."):
         names = [f"{name}.{domain}." for domain in config.search] + [f"{name}."]
@@ -44,14 +44,14 @@ async def ask_for(ctx: ContainerContext, kind: str, name: str) -> str:
         for each in names:
             query = dns.message.make_query(each, rdtype, id=ctx.rng.getrandbits(16))
             server = (config.nameservers[0], 53)
-            (data,) = await ask(
+            (data,) = await send_queries(
                 ctx.network, server, [query.to_wire()], tcp=False, timeout_s=TIMEOUT_S
             )
             reply = dns.message.from_wire(data)
             if reply.answer:
                 break
     except (OSError, IndexError, dns.exception.DNSException) as error:
-        raise QuestionError(str(error) or "no server responded") from None
+        raise QueryError(str(error) or "no server responded") from None
     assert reply is not None
     return _text(reply)
 

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
-from podwire.emulator.userland.images.agnhost.files import file_answer
+from podwire.emulator.userland.images.agnhost.files import file_response
 from podwire.emulator.userland.images.agnhost.serving import error_response, not_found, query_of
 from podwire.emulator.userland.images.kuard.keygen import DEFAULTS, KeyGen
-from podwire.emulator.userland.images.kuard.names import QuestionError, ask_for
+from podwire.emulator.userland.images.kuard.names import QueryError, resolve
 from podwire.emulator.userland.images.kuard.probe import Probe
 from podwire.emulator.userland.images.kuard.queues import QueueError, Queues
 from podwire.emulator.userland.shell.context import whole_number
@@ -141,7 +141,7 @@ class _Kuard:
             prefix, path = path[:2], path[2:] or "/"
         try:
             return await self._answer(request, path, prefix) or not_found()
-        except (QueueError, QuestionError, json.JSONDecodeError, AttributeError) as error:
+        except (QueueError, QueryError, json.JSONDecodeError, AttributeError) as error:
             return error_response(str(error), 400)
 
     async def _answer(
@@ -153,7 +153,7 @@ class _Kuard:
             case ("GET", "", "") | ("GET", "-", _):
                 return self._page(request, prefix)
             case ("GET", "fs", _):
-                return file_answer(self._ctx, f"/{rest}")
+                return file_response(self._ctx, f"/{rest}")
             case ("GET", "healthy" | "ready", ""):
                 status, text = self._probes[name].call(self._ctx.clock.time())
                 return Response(
@@ -170,9 +170,9 @@ class _Kuard:
             case (_, "mem", _):
                 return self._memory(request, rest)
             case ("POST", "dns", "api"):
-                asked = await self._body(request)
-                kind, wanted = str(asked.get("type", "")), str(asked.get("name", ""))
-                return _json({"result": await ask_for(self._ctx, kind, wanted)})
+                body = await self._body(request)
+                kind, wanted = str(body.get("type", "")), str(body.get("name", ""))
+                return _json({"result": await resolve(self._ctx, kind, wanted)})
             case ("GET" | "PUT", "keygen", ""):
                 if request.method == "PUT":
                     self.keygen.configure(_typed(await self._body(request), DEFAULTS))

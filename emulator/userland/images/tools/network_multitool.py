@@ -8,7 +8,7 @@ from typing import Final
 from podwire.emulator.userland.images.nginx import IMAGE as NGINX
 from podwire.emulator.userland.workloads.image import File, Image
 
-_SAID: Final = (
+_BANNER: Final = (
     "WBITT Network MultiTool (with NGINX) - $hostname - $server_addr - HTTP: ${HTTP_PORT} , "
     "HTTPS: ${HTTPS_PORT} . (Formerly praqma/network-multitool)\\n"
 )
@@ -18,7 +18,7 @@ server {{
     listen ${{HTTP_PORT}};
     location / {{
         default_type text/html;
-        return 200 '{_SAID}';
+        return 200 '{_BANNER}';
     }}
 }}
 """

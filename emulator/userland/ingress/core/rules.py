@@ -179,11 +179,11 @@ def find_backend(namespace: str, backend: Mapping[str, Any], known: Known) -> Ba
     service = known.services.get(namespace, name)
     if service is None:
         return None
-    asked = port.get("name") or port.get("number")
+    requested = port.get("name") or port.get("number")
     found = [
         each
         for each in service["spec"].get("ports") or ()
-        if asked in (each.get("name"), each["port"])
+        if requested in (each.get("name"), each["port"])
     ]
     if not found:
         return None
@@ -197,7 +197,7 @@ def find_backend(namespace: str, backend: Mapping[str, Any], known: Known) -> Ba
         if (endpoint.get("conditions") or {}).get("ready") is not False
         for address in endpoint["addresses"]
     ]
-    return Backend(f"{namespace}-{name}-{asked}", tuple(sorted(addresses)))
+    return Backend(f"{namespace}-{name}-{requested}", tuple(sorted(addresses)))
 
 
 def _number(piece: Mapping[str, Any], name: str) -> int:

@@ -116,8 +116,8 @@ def _places(rule: Rule, *, is_regex: bool) -> list[str]:
         return [f"= {quoted(path)}"]
     if rule.kind == "Prefix" and path != "/":
         # /foo matches /foo and /foo/bar, but not /foobar.
-        folder = path.rstrip("/")
-        return [f"= {quoted(folder)}", quoted(f"{folder}/")]
+        directory = path.rstrip("/")
+        return [f"= {quoted(directory)}", quoted(f"{directory}/")]
     return [quoted(path)]
 
 

@@ -24,7 +24,7 @@ class FilePart(NamedTuple):
 
 
 @dataclass(slots=True)
-class Answer:
+class Response:
     """A response.  Without a body of its own (None), that of the upstream server follows.
 
     ``keep_alive`` is False if the connection ends with it.
@@ -70,9 +70,9 @@ class Attempt:
     # 0 while the server has not answered.
     status: int = 502
     connected: str = "-"
-    answered: str = "-"
+    header_time: str = "-"
     took_s: float = 0.0
     body_bytes: int = 0
 
 
-Outcome = Answer | Forward
+Outcome = Response | Forward

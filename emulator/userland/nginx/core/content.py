@@ -52,7 +52,7 @@ def with_charset(scope: Scope, kind: str) -> str:
     return f"{kind}; charset={charset}"
 
 
-def file_answer(visit: Visit, path: str) -> Outcome:
+def file_response(visit: Visit, path: str) -> Outcome:
     """The file, a part of it, or 304 if the client has it already."""
     files, request = visit.site.files, visit.request
     whole = visit.error_status not in (0, 200)
@@ -71,21 +71,21 @@ def file_answer(visit: Visit, path: str) -> Outcome:
         same = not since or _seconds(since) == int(modified)
         same_tag = not none or none == "*" or etag in _tags(none)
         if same and same_tag and not whole:
-            return visit.answer(304, b"", modified=last, headers=tags)
+            return visit.response(304, b"", modified=last, headers=tags)
     kind = content_type(visit.scope, visit.uri)
     wanted = request.header("Range")
     condition = request.header("If-Range")
     if not wanted or whole or (condition and condition not in (etag, last)):
         body = FilePart(path, 0, size)
         tail = () if whole else (("Accept-Ranges", "bytes"),)
-        return visit.answer(200, body, kind=kind, modified=last, headers=tags, tail=tail)
+        return visit.response(200, body, kind=kind, modified=last, headers=tags, tail=tail)
     span = byte_range(wanted, size)
     if span is None:
         if re.fullmatch(r"bytes=[0-9]+-[0-9]*", wanted):
             return visit.fail(416, headers=(("Content-Range", f"bytes */{size}"),))
         body, tail = FilePart(path, 0, size), (("Accept-Ranges", "bytes"),)
-        return visit.answer(200, body, kind=kind, modified=last, headers=tags, tail=tail)
-    return visit.answer(
+        return visit.response(200, body, kind=kind, modified=last, headers=tags, tail=tail)
+    return visit.response(
         206,
         FilePart(path, span[0], span[1] + 1),
         kind=kind,
@@ -123,9 +123,9 @@ def listing(files: Files, path: str, uri: str, scope: Scope) -> bytes:
     for name in sorted(names, key=lambda each: (each not in folders, each)):
         slash = "/" if name in folders else ""
         shown = name + slash
-        room = _NAME_WIDTH - len(shown)
-        if room < 0:
-            shown, room = name[: _NAME_WIDTH - 3] + "..>", 0
+        padding = _NAME_WIDTH - len(shown)
+        if padding < 0:
+            shown, padding = name[: _NAME_WIDTH - 3] + "..>", 0
         moment = datetime.datetime.fromtimestamp(files.mtime(path + name), datetime.UTC)
         size = "-" if slash else _size(files.size(path + name), exact=exact)
         months = [
@@ -145,7 +145,7 @@ def listing(files: Files, path: str, uri: str, scope: Scope) -> bytes:
         date = f"{moment:%d}-{months[moment.month - 1]}-{moment:%Y %H:%M}"
         link = escaped(name).replace(":", "%3A") + slash
         rows.append(
-            f'<a href="{link}">{html.escape(shown)}</a>{" " * room} {date} '
+            f'<a href="{link}">{html.escape(shown)}</a>{" " * padding} {date} '
             f"{size:>{19 if exact else 7}}\r\n"
         )
     title = html.escape(f"Index of {uri}")

@@ -141,7 +141,7 @@ def relayed(visit: Visit, status: int, reason: str, headers: Headers) -> Outcome
                     kept.append((name, value if changed is None else changed))
             case other if other not in hidden | _OWN:
                 kept.append((name, value))
-    return visit.answer(
+    return visit.response(
         status,
         None,
         kind=with_charset(scope, kind),

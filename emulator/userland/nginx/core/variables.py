@@ -128,7 +128,7 @@ _VARIABLES: Final[Mapping[str, Callable[[Visit], str]]] = {
     "upstream_status": lambda v: ", ".join(str(each.status or "-") for each in v.attempts),
     "upstream_response_time": lambda v: ", ".join(f"{e.took_s:.3f}" for e in v.attempts),
     "upstream_connect_time": lambda v: ", ".join(e.connected for e in v.attempts),
-    "upstream_header_time": lambda v: ", ".join(e.answered for e in v.attempts),
+    "upstream_header_time": lambda v: ", ".join(e.header_time for e in v.attempts),
     "upstream_response_length": lambda v: ", ".join(str(each.body_bytes) for each in v.attempts),
     "upstream_bytes_received": lambda v: ", ".join(str(each.body_bytes) for each in v.attempts),
     "upstream_cache_status": lambda _: "",

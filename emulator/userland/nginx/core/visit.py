@@ -7,11 +7,11 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import address_or_none, prefix_or_none
-from podwire.emulator.userland.nginx.core.answer import NO_ANSWER, Answer, Attempt, FilePart
+from podwire.emulator.userland.nginx.core.answer import NO_ANSWER, Attempt, FilePart, Response
 from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.content import (
     content_type,
-    file_answer,
+    file_response,
     listing,
     why_missing,
     with_charset,
@@ -332,7 +332,7 @@ class Visit:
         if proxy is not None:
             return forward(self, proxy, scope)
         if self.handler("stub_status")[0] is not None:
-            return self.answer(200, self.site.counters().encode(), kind="text/plain")
+            return self.response(200, self.site.counters().encode(), kind="text/plain")
         if self.method not in ("GET", "HEAD", "POST"):
             return self.fail(405)
         if self.uri.endswith("/"):
@@ -345,7 +345,7 @@ class Visit:
         if files.is_dir(path):
             query = f"?{self.args}" if self.args else ""
             return self.redirected(301, escaped(self.uri) + "/" + query)
-        return self.fail(405) if self.method == "POST" else file_answer(self, path)
+        return self.fail(405) if self.method == "POST" else file_response(self, path)
 
     def _directory(self) -> Outcome:
         files, path = self.site.files, self.path_of(self.uri)
@@ -361,7 +361,7 @@ class Visit:
             return self.fail(404)
         if self.scope.is_on("autoindex", default=False) and self.method != "POST":
             page = listing(files, path, self.uri, self.scope)
-            return self.answer(200, page, kind="text/html", in_chunks=True)
+            return self.response(200, page, kind="text/html", in_chunks=True)
         self.log_error(f'directory index of "{path}" is forbidden')
         return self.fail(403)
 
@@ -377,7 +377,7 @@ class Visit:
         if status in (301, 302, 303, 307, 308):
             return self.redirected(status, filled)
         body = filled.encode("utf-8", "surrogateescape")
-        return self.answer(status, body, kind=content_type(self.scope, self.uri))
+        return self.response(status, body, kind=content_type(self.scope, self.uri))
 
     def redirected(self, status: int, target: str) -> Outcome:
         """The answer that sends the client to another address."""
@@ -412,17 +412,17 @@ class Visit:
         self.error_status = 0
         return self._page(moved, target, ())
 
-    def _page(self, status: int, location: str, headers: Headers) -> Answer:
+    def _page(self, status: int, location: str, headers: Headers) -> Response:
         body = b""
         if status in TITLES:
             tokens = self.scope.word("server_tokens", "on") != "off"
             body = error_body(status, self.site.version, tokens=tokens)
-        return self.answer(
+        return self.response(
             status, body, kind="text/html" if body else "", location=location, headers=headers,
             error=True,
         )  # fmt: skip
 
-    def answer(
+    def response(
         self,
         status: int,
         body: bytes | FilePart | None,
@@ -436,7 +436,7 @@ class Visit:
         length: int | None = None,
         in_chunks: bool = False,
         error: bool = False,
-    ) -> Answer:
+    ) -> Response:
         """The answer with all its headers; ``length`` is that of a body that is still to come.
 
         ``headers`` come before those of ``add_header``, ``tail`` after them.
@@ -471,7 +471,7 @@ class Visit:
         )
         self.sent_headers = sent
         reason = reason or _REASONS.get(status) or TITLES.get(status, "")
-        return Answer(status, reason, sent, body, keep_alive)
+        return Response(status, reason, sent, body, keep_alive)
 
     # -- logs ----------------------------------------------------------------------------------
 

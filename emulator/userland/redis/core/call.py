@@ -101,7 +101,7 @@ class Call:
             return None
         return self.db.values.get(key)
 
-    def look(self, key: bytes, kind: type[T]) -> T | None:
+    def lookup(self, key: bytes, kind: type[T]) -> T | None:
         """The value if the key exists; raises CommandError if it has another type."""
         value = self.find(key)
         if value is None:
@@ -112,7 +112,7 @@ class Call:
 
     def make(self, key: bytes, kind: type[T]) -> T:
         """The value of the key, made if it has none."""
-        found = self.look(key, kind)
+        found = self.lookup(key, kind)
         if found is None:
             self.db.values[key] = found = kind()
         return found

@@ -89,9 +89,9 @@ class MasterLink:
         self._server.log("Non blocking connect for SYNC fired the event.", NOTICE)
         self.last_ms = now_ms
         self._buffer.clear()
-        self._ask(Stage.PONG, "PING")
+        self._request(Stage.PONG, "PING")
 
-    def _ask(self, stage: Stage, *words: str) -> None:
+    def _request(self, stage: Stage, *words: str) -> None:
         self.out += encode_request([word.encode() for word in words])
         self.stage = stage
 
@@ -123,44 +123,44 @@ class MasterLink:
             del self._buffer[: end + 1]
             # While it prepares the file, the master sends empty lines.
             if line:
-                self._answered(line, now_ms)
+                self._handle_reply(line, now_ms)
 
-    def _answered(self, line: str, now_ms: int) -> None:
+    def _handle_reply(self, line: str, now_ms: int) -> None:
         server = self._server
         if self.stage is Stage.PONG:
-            refused = line.startswith("-") and not line.startswith(("-NOAUTH", "-NOPERM"))
-            if refused and not line.startswith("-ERR operation not permitted"):
+            rejected = line.startswith("-") and not line.startswith(("-NOAUTH", "-NOPERM"))
+            if rejected and not line.startswith("-ERR operation not permitted"):
                 server.log(f"Error reply to PING from master: '{line}'", WARNING)
                 raise LinkError(line)
             server.log("Master replied to PING, replication can continue...", NOTICE)
             password = server.config.get("masterauth")
             if password:
                 user = server.config.get("masteruser")
-                self._ask(Stage.AUTH, "AUTH", *([user] if user else []), password)
+                self._request(Stage.AUTH, "AUTH", *([user] if user else []), password)
                 return
         if self.stage is Stage.AUTH and line.startswith("-"):
             server.log(f"Unable to AUTH to MASTER: {line}", WARNING)
             raise LinkError(line)
         if self.stage in (Stage.PONG, Stage.AUTH):
-            self._ask(Stage.PORT, "REPLCONF", "listening-port", str(server.port))
+            self._request(Stage.PORT, "REPLCONF", "listening-port", str(server.port))
         elif self.stage is Stage.PORT:
-            self._ask(Stage.CAPABILITIES, "REPLCONF", "capa", "psync2")
+            self._request(Stage.CAPABILITIES, "REPLCONF", "capa", "psync2")
         elif self.stage is Stage.CAPABILITIES:
-            self._ask_for_data()
+            self._request_data()
         else:
             self._synchronise(line, now_ms)
 
-    def _ask_for_data(self) -> None:
+    def _request_data(self) -> None:
         stream = self._server.stream
         if self.cached:
             self._server.log(
                 f"Trying a partial resynchronization (request {stream.id}:{stream.offset + 1}).",
                 NOTICE,
             )
-            self._ask(Stage.PSYNC, "PSYNC", stream.id, str(stream.offset + 1))
+            self._request(Stage.PSYNC, "PSYNC", stream.id, str(stream.offset + 1))
         else:
             self._server.log("Partial resynchronization not possible (no cached master)", NOTICE)
-            self._ask(Stage.PSYNC, "PSYNC", "?", "-1")
+            self._request(Stage.PSYNC, "PSYNC", "?", "-1")
 
     def _synchronise(self, line: str, now_ms: int) -> None:
         word, *rest = line.split()

@@ -32,7 +32,7 @@ def arity_fits(command: Command, words: Args) -> bool:
     return len(words) == command.arity if command.arity > 0 else len(words) >= -command.arity
 
 
-def refusal_of(
+def rejection_of(
     server: Server, client: Client, words: Args, command: Command | None, name: str
 ) -> str:
     """Why a command is not executed, "" if it is."""
@@ -52,7 +52,7 @@ def refusal_of(
             return _STALE.format(option)
     if "m" in command.flags:
         try:
-            server.store.make_room(server.config.get("maxmemory-policy"))
+            server.store.evict(server.config.get("maxmemory-policy"))
         except CommandError as error:
             return str(error)
     return ""

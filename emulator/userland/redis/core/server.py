@@ -20,7 +20,7 @@ from podwire.emulator.userland.redis.core.refusals import (
     WEB_CLIENT,
     WEB_WORDS,
     arity_fits,
-    refusal_of,
+    rejection_of,
 )
 from podwire.emulator.userland.redis.core.resp import (
     MAX_REQUEST_BYTES,
@@ -157,7 +157,7 @@ class Server:
         """Expire keys, end waits, keep the connections of replication alive."""
         self.now_ms = now_ms = int(now_s * 1000)
         self.store.remove_expired(now_ms)
-        self._tell_expired()
+        self._propagate_expired()
         for client in list(self.clients.values()):
             waiting = client.waiting
             if waiting and waiting.until_ms is not None and waiting.until_ms <= now_ms:
@@ -212,14 +212,14 @@ class Server:
             self.close(client)
             return
         command = COMMANDS.get(name)
-        refusal = refusal_of(self, client, words, command, name)
-        if refusal and name == "exec":
+        rejection = rejection_of(self, client, words, command, name)
+        if rejection and name == "exec":
             client.end_transaction()
-            reason = refusal.removeprefix("ERR ")
-            refusal = f"EXECABORT Transaction discarded because of: {reason}"
-        if refusal:
+            reason = rejection.removeprefix("ERR ")
+            rejection = f"EXECABORT Transaction discarded because of: {reason}"
+        if rejection:
             client.queue_failed = client.queue is not None or client.queue_failed
-            self.answer(client, Failure(refusal))
+            self.answer(client, Failure(rejection))
             return
         assert command is not None
         client.last_command = name
@@ -247,7 +247,7 @@ class Server:
     def execute(self, client: Client, words: Args) -> Reply:
         """Run a command that was checked; its effects go to the replicas."""
         command = COMMANDS[text_of(words[0]).lower()]
-        self._tell_monitors(client, words)
+        self._feed_monitors(client, words)
         call = Call(self, client, self.now_ms)
         if "m" in command.flags:
             self.store.memory.grow(sum(map(len, words)) + 64)
@@ -265,7 +265,7 @@ class Server:
             found = reply not in (None, 0)
             self.hits += found
             self.misses += not found
-        self._tell_expired()
+        self._propagate_expired()
         if call.changes:
             self.changes += call.changes
             # What needs no memory may have freed some.
@@ -309,7 +309,7 @@ class Server:
         values = self.store.database(client.db).values
         return not waiting.keys or any(key in values for key in waiting.keys)
 
-    def _tell_monitors(self, client: Client, words: Args) -> None:
+    def _feed_monitors(self, client: Client, words: Args) -> None:
         monitors = [each for each in self.clients.values() if each.monitors]
         if not monitors or text_of(words[0]).lower() in ("auth", "hello", "monitor"):
             return
@@ -324,7 +324,7 @@ class Server:
         """The replicas that have the data."""
         return [each for each in self.clients.values() if each.replica and each.replica.online]
 
-    def _tell_expired(self) -> None:
+    def _propagate_expired(self) -> None:
         gone, self.store.gone = self.store.gone, []
         for number, key in gone:
             self._feed(number, [[b"DEL", key]])

@@ -143,7 +143,7 @@ class Store:
             upcoming += db.expires.values()
         self._next_ms = max(min(upcoming), now_ms + EXPIRY_PAUSE_MS) if upcoming else None
 
-    def make_room(self, policy: str) -> None:
+    def evict(self, policy: str) -> None:
         """Evict keys if the memory is used up and the policy allows it, else raise CommandError."""
         memory = self.memory
         if memory.full:

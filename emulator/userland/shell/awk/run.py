@@ -52,10 +52,10 @@ class _JumpError(Exception):
         self.value = value
 
 
-class _Late:
+class _Untyped:
     """An unset variable that was passed to a function, which may use it as an array."""
 
-    def __init__(self, scope: dict[str, Value | Array | _Late], name: str) -> None:
+    def __init__(self, scope: dict[str, Value | Array | _Untyped], name: str) -> None:
         self.scope = scope
         self.name = name
 
@@ -69,14 +69,14 @@ class Machine:
         self.record = Record()
         self.random = ctx.rng.random
         self._program = program
-        self._globals: dict[str, Value | Array | _Late] = {
+        self._globals: dict[str, Value | Array | _Untyped] = {
             "FS": " ", "OFS": " ", "ORS": "\n", "RS": "\n", "SUBSEP": "\x1c", "CONVFMT": "%.6g",
             "OFMT": "%.6g", "NR": 0.0, "FNR": 0.0, "RSTART": 0.0, "RLENGTH": -1.0, "FILENAME": "",
             "ENVIRON": {name: Input(value) for name, value in ctx.env.items()},
             "ARGC": float(len(operands) + 1),
             "ARGV": {str(index): Input(each) for index, each in enumerate(["awk", *operands])},
         }  # fmt: skip
-        self._locals: dict[str, Value | Array | _Late] = {}
+        self._locals: dict[str, Value | Array | _Untyped] = {}
         self._calls = 0
         self._steps = 0
         self._operand = 1
@@ -219,17 +219,17 @@ class Machine:
         value = (self._locals if name in self._locals else self._globals).get(name, UNSET)
         if isinstance(value, dict):
             raise UsageError(f"{name} is an array")
-        return UNSET if isinstance(value, _Late) else value
+        return UNSET if isinstance(value, _Untyped) else value
 
     def array(self, name: str) -> Array:
         """An array, which is created if there is none."""
         scope = self._locals if name in self._locals else self._globals
         found = scope.get(name)
-        if isinstance(found, _Late):
+        if isinstance(found, _Untyped):
             origin = found.scope.get(found.name)
             found = origin if isinstance(origin, dict) else None
             if found is None:
-                found = self._late_array(scope[name])
+                found = self._as_array(scope[name])
             scope[name] = found
         elif found is None or isinstance(found, Unset):
             found = scope[name] = {}
@@ -241,13 +241,13 @@ class Machine:
         """True for the name of an array."""
         return isinstance((self._locals.get(name) or self._globals.get(name)), dict)
 
-    def _late_array(self, late: object) -> Array:
+    def _as_array(self, untyped: object) -> Array:
         """Make the array in all functions through which the variable was passed."""
         made: Array = {}
-        while isinstance(late, _Late):
-            before = late.scope.get(late.name)
-            late.scope[late.name] = made
-            late = before
+        while isinstance(untyped, _Untyped):
+            before = untyped.scope.get(untyped.name)
+            untyped.scope[untyped.name] = made
+            untyped = before
         return made
 
     def assign(self, target: Expression, value: Value, key: str | int = "") -> None:
@@ -397,7 +397,7 @@ class Machine:
             return await call_builtin(self, node.name, node.arguments)
         if len(node.arguments) > len(function.parameters):
             raise UsageError(f"function {node.name} called with too many arguments")
-        scope: dict[str, Value | Array | _Late] = dict.fromkeys(function.parameters, UNSET)
+        scope: dict[str, Value | Array | _Untyped] = dict.fromkeys(function.parameters, UNSET)
         for name, argument in zip(function.parameters, node.arguments, strict=False):
             scope[name] = await self._argument(argument)
         if self._calls >= MAX_CALLS:
@@ -419,12 +419,12 @@ class Machine:
             self._locals = before
         return UNSET
 
-    async def _argument(self, node: Expression) -> Value | Array | _Late:
+    async def _argument(self, node: Expression) -> Value | Array | _Untyped:
         if not isinstance(node, tree.Variable) or node.name == "NF":
             return await self.value(node)
         scope = self._locals if node.name in self._locals else self._globals
         found = scope.get(node.name, UNSET)
-        return _Late(scope, node.name) if isinstance(found, Unset | _Late) else found
+        return _Untyped(scope, node.name) if isinstance(found, Unset | _Untyped) else found
 
     # Statements
 

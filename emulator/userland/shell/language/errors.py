@@ -41,15 +41,15 @@ def error_text(style: str, text: str) -> str:
     return text
 
 
-def report_redirection(ctx: ShellContext, refused: RedirectionError) -> None:
+def report_redirection(ctx: ShellContext, error: RedirectionError) -> None:
     """Print that the file of a redirection cannot be opened."""
-    why = os_error_text(refused.error)
+    why = os_error_text(error.error)
     if ctx.shell == "bash" and ctx.style != "busybox":
-        ctx.complain(f"{refused.name}: {why}")
+        ctx.complain(f"{error.name}: {why}")
         return
-    if refused.error.errno in (errno.ENOENT, errno.ENOTDIR):
-        why = "No such file" if refused.reads else "Directory nonexistent"
+    if error.error.errno in (errno.ENOENT, errno.ENOTDIR):
+        why = "No such file" if error.reads else "Directory nonexistent"
         if ctx.style == "busybox":
-            why = "no such file" if refused.reads else "nonexistent directory"
+            why = "no such file" if error.reads else "nonexistent directory"
     word = "can't" if ctx.style == "busybox" else "cannot"
-    ctx.complain(f"{word} {'open' if refused.reads else 'create'} {refused.name}: {why}")
+    ctx.complain(f"{word} {'open' if error.reads else 'create'} {error.name}: {why}")

@@ -137,7 +137,7 @@ def _aged(item: _Item, request: Request) -> Reply:
     def age(records: list[Record]) -> list[Record]:
         return [
             Record(
-                request.asked if record.name.lower() == request.name else record.name,
+                request.qname if record.name.lower() == request.name else record.name,
                 min(record.ttl, left),
                 record.data,
             )

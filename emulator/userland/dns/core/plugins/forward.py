@@ -70,11 +70,11 @@ class Forward:
             return Reply(rcode=dns.rcode.REFUSED, error=text)
         self._running += 1
         try:
-            return (yield from self._ask(request))
+            return (yield from self._query(request))
         finally:
             self._running -= 1
 
-    def _ask(self, request: Request) -> Handling:
+    def _query(self, request: Request) -> Handling:
         servers = self._ordered()
         tcp = self._tcp or request.client.protocol == "tcp"
         for turn in range(int(DEADLINE_S / READ_TIMEOUT_S)):

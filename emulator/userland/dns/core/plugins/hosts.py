@@ -96,12 +96,12 @@ class Hosts:
             match = _REVERSE.match(request.name)
             ip = ".".join(reversed(match.groups())) if match else ""
             names = self._names.get(ip, ())
-            answer = [Record(request.asked, self._ttl, rdata(PTR, name)) for name in names]
+            answer = [Record(request.qname, self._ttl, rdata(PTR, name)) for name in names]
             if not answer:
                 return (yield from after(request))
         elif request.type in (A, AAAA):
             answer = [
-                Record(request.asked, self._ttl, address(ip))
+                Record(request.qname, self._ttl, address(ip))
                 for ip in self._addresses.get(request.name, ())
                 if (":" in ip) == (request.type == AAAA)
             ]

@@ -126,16 +126,16 @@ class Kubernetes:
                 return self._servers(request, zone)
             case dns.rdatatype.TXT:
                 if request.name == f"dns-version.{zone}":
-                    return [self._record(request.asked, TXT, f'"{SCHEMA_VERSION}"')], []
+                    return [self._record(request.qname, TXT, f'"{SCHEMA_VERSION}"')], []
             case dns.rdatatype.CNAME:
                 found = [each for each in self._targets(request.name, zone) if not each.is_address]
-                return [self._record(request.asked, CNAME, fqdn(t.host)) for t in found[:1]], []
+                return [self._record(request.qname, CNAME, fqdn(t.host)) for t in found[:1]], []
             case dns.rdatatype.SOA if request.name == zone:
                 return [self._soa(request, zone)], []
             case dns.rdatatype.NS if request.name == zone:
                 server = f"ns.dns.{zone}"
                 glue = [Record(server, self.options.ttl, address(ip)) for ip in self._own()]
-                return [self._record(request.asked, NS, server)], glue
+                return [self._record(request.qname, NS, server)], glue
         # Only whether the name exists is of interest.
         self._targets(request.name, zone)
         return [], []
@@ -161,12 +161,12 @@ class Kubernetes:
         for host in dict.fromkeys(each.host for each in hosts):
             if is_address(host):
                 if (":" in host) == (wanted == AAAA):
-                    records.append(Record(request.asked, self.options.ttl, address(host)))
+                    records.append(Record(request.qname, self.options.ttl, address(host)))
                 continue
             alias = fqdn(host)
             if alias == request.name or alias in before or len(before) >= MAX_ALIASES:
                 continue
-            link = self._record(request.asked, CNAME, alias)
+            link = self._record(request.qname, CNAME, alias)
             question = request.about(alias)
             if under(alias, zone):
                 try:
@@ -190,7 +190,7 @@ class Kubernetes:
             owner = f"{target.owner}.{zone}"
             if target.port:
                 text = f"0 {weight} {target.port} {owner}"
-                answer[self._record(request.asked, SRV, text)] = None
+                answer[self._record(request.qname, SRV, text)] = None
             additional[Record(owner, self.options.ttl, address(target.host))] = None
         return list(answer), list(additional)
 
@@ -213,7 +213,7 @@ class Kubernetes:
             ]
         if not names:
             raise UnknownNameError
-        return [self._record(request.asked, PTR, f"{name}.svc.{self._primary}") for name in names]
+        return [self._record(request.qname, PTR, f"{name}.svc.{self._primary}") for name in names]
 
     def _exposed(self, namespace: str) -> bool:
         wanted = self.options.namespaces

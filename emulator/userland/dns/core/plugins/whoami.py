@@ -23,8 +23,8 @@ class WhoAmI:
         client = request.client
         service = rdata(SRV, f"0 0 {client.port} .")
         found = [
-            Record(request.asked, 0, address(client.ip)),
-            Record(f"_{client.protocol}.{request.asked}", 0, service),
+            Record(request.qname, 0, address(client.ip)),
+            Record(f"_{client.protocol}.{request.qname}", 0, service),
         ]
         yield from ()
         return Reply(additional=found, authoritative=True)

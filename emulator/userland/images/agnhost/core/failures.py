@@ -35,9 +35,9 @@ class FailureParameters(NamedTuple):
                 reason = f"strconv.Atoi: parsing {quote(text)}: invalid syntax"
                 raise ValueError(f"parameter '{name}' is invalid: {reason}")
             found[name] = max(value, 0)
-        asked = cls(**found)
-        if not 100 <= asked.code <= 999:
-            raise ValueError(f"parameter 'code' is invalid: {asked.code} is not an HTTP status")
-        if asked.size > MAX_SIZE_KIB:
-            raise ValueError(f"parameter 'size' is invalid: {asked.size} is above {MAX_SIZE_KIB}")
-        return asked
+        parsed = cls(**found)
+        if not 100 <= parsed.code <= 999:
+            raise ValueError(f"parameter 'code' is invalid: {parsed.code} is not an HTTP status")
+        if parsed.size > MAX_SIZE_KIB:
+            raise ValueError(f"parameter 'size' is invalid: {parsed.size} is above {MAX_SIZE_KIB}")
+        return parsed

@@ -46,7 +46,7 @@ class HealthConnection:
                 reader = grpc.MessageReader(MAX_MESSAGE_BYTES)
                 self._calls.setdefault(event.stream_id, (path, reader))
                 if event.end_stream:
-                    self._refuse(event.stream_id, Code.INTERNAL, "no request message")
+                    self._reject(event.stream_id, Code.INTERNAL, "no request message")
             elif isinstance(event, h2.DataReceived):
                 self._h2.acknowledge(event.stream_id, event.flow_bytes)
                 self._take(event.stream_id, event.data)
@@ -60,32 +60,32 @@ class HealthConnection:
         try:
             messages = reader.feed(data) if data else []
             if messages:
-                self._answer(call, path, messages[0])
+                self._respond(call, path, messages[0])
         except EtcdError as error:
-            self._refuse(call, error.code, error.message)
+            self._reject(call, error.code, error.message)
         except DecodeError:
-            self._refuse(call, Code.INTERNAL, "grpc: error unmarshalling request")
+            self._reject(call, Code.INTERNAL, "grpc: error unmarshalling request")
 
-    def _answer(self, call: int, path: str, message: bytes) -> None:
+    def _respond(self, call: int, path: str, message: bytes) -> None:
         if path == f"{SERVICE}Watch":
-            self._refuse(call, Code.UNIMPLEMENTED, "unimplemented")
+            self._reject(call, Code.UNIMPLEMENTED, "unimplemented")
             return
         if path != f"{SERVICE}Check":
             service, _, method = path.strip("/").rpartition("/")
             known = f"/{service}/" == SERVICE
-            said = f"unknown method {method} for service {service}"
-            self._refuse(call, Code.UNIMPLEMENTED, said if known else f"unknown service {service}")
+            text = f"unknown method {method} for service {service}"
+            self._reject(call, Code.UNIMPLEMENTED, text if known else f"unknown service {service}")
             return
         serving = self._is_serving(HealthCheckRequest.FromString(message).service)
         if serving is None:
-            self._refuse(call, Code.NOT_FOUND, "unknown service")
+            self._reject(call, Code.NOT_FOUND, "unknown service")
             return
         kind = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING
-        answer = grpc.frame(HealthCheckResponse(status=kind).SerializeToString())
+        response = grpc.frame(HealthCheckResponse(status=kind).SerializeToString())
         del self._calls[call]
-        self._h2.respond(call, grpc.RESPONSE_HEAD, answer, grpc.OK_TRAILERS)
+        self._h2.respond(call, grpc.RESPONSE_HEAD, response, grpc.OK_TRAILERS)
 
-    def _refuse(self, call: int, code: Code, message: str) -> None:
+    def _reject(self, call: int, code: Code, message: str) -> None:
         self._calls.pop(call, None)
         self._h2.send_trailers(call, grpc.status_only(code, message))
         self._h2.reset(call, ErrorCode.NO_ERROR)

@@ -118,7 +118,7 @@ def redirect_page(target: str, code: int) -> str:
     return f'<a href="{html.escape(target)}">{title}</a>.\n\n'
 
 
-def shell_answer(output: str, status: int) -> str:
+def shell_response(output: str, status: int) -> str:
     """The answer of /shell."""
     found = {"output": output} if output else {}
     if status:
@@ -126,7 +126,7 @@ def shell_answer(output: str, status: int) -> str:
     return marshal_map(found)
 
 
-def headers_answer(headers: Iterable[tuple[str, str]]) -> str:
+def headers_response(headers: Iterable[tuple[str, str]]) -> str:
     """All headers of a request as JSON; Go keeps Host elsewhere."""
     found: dict[str, list[str]] = {}
     for name, value in headers:
@@ -135,14 +135,14 @@ def headers_answer(headers: Iterable[tuple[str, str]]) -> str:
     return marshal_map(found)
 
 
-def datagram_answer(data: bytes, hostname: str, client: str) -> tuple[str, str]:
+def datagram_response(data: bytes, hostname: str, client: str) -> tuple[str, str]:
     """The answer to a UDP command, empty for none, and the line for the log."""
     text = data.decode("utf-8", "replace").strip().lower()
     if text == "hostname":
         return hostname, "Sending udp hostName response"
     if text.startswith("echo "):
-        said = text.partition(" ")[2]
-        return said, f"Echoing {said} to UDP client {client}"
+        message = text.partition(" ")[2]
+        return message, f"Echoing {message} to UDP client {client}"
     if text == "clientip":
         return client, f"Sending clientip back to UDP client {client}"
     return "", f"Unknown UDP command received from {client}: {text}" if text else ""

@@ -25,15 +25,15 @@ def bad_environment(env: Mapping[str, str]) -> str:
     return ""
 
 
-def judge(seen: str, pod: str, node: str) -> str:
+def check_source(seen: str, pod: str, node: str) -> str:
     """The complaint about the address and port that another pod saw; empty if it is the pod's."""
     address = seen.partition(":")[0]
     if address == pod:
         return ""
-    said = f"Returned ip {quote(address)} != my Pod ip {quote(pod)}"
+    message = f"Returned ip {quote(address)} != my Pod ip {quote(pod)}"
     if address == node:
-        return f"{said}, == my Node ip {quote(node)} - SNAT"
+        return f"{message}, == my Node ip {quote(node)} - SNAT"
     return (
-        f"{said} or my Node ip {quote(node)} - SNAT to unexpected ip (possible SNAT through "
+        f"{message} or my Node ip {quote(node)} - SNAT to unexpected ip (possible SNAT through "
         "unexpected interface on the way into another node)"
     )

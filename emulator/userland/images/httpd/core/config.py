@@ -205,11 +205,11 @@ class _Loader:
 
     def _include(self, each: Directive, depth: int) -> Iterator[Directive]:
         path = self._config.path(each.args[0] if each.args else "")
-        folder, pattern = posixpath.split(path)
+        directory, pattern = posixpath.split(path)
         names = [path]
         if any(letter in pattern for letter in "*?["):
-            there = self._files.listdir(folder) if self._files.is_dir(folder) else []
-            names = [f"{folder}/{name}" for name in sorted(fnmatch.filter(there, pattern))]
+            there = self._files.listdir(directory) if self._files.is_dir(directory) else []
+            names = [f"{directory}/{name}" for name in sorted(fnmatch.filter(there, pattern))]
         elif self._files.is_dir(path):
             names = [f"{path}/{name}" for name in sorted(self._files.listdir(path))]
         for name in names:

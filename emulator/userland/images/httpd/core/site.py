@@ -28,7 +28,7 @@ _PAGE_TYPE: Final = "text/html; charset=iso-8859-1"
 _REDIRECTIONS: Final = {"temp": 302, "permanent": 301, "seeother": 303, "gone": 410}
 
 
-class Asked(NamedTuple):
+class RequestInfo(NamedTuple):
     """A request; the names of headers are in lower case."""
 
     method: str
@@ -57,7 +57,7 @@ class Forward(NamedTuple):
 
 
 @dataclass(slots=True)
-class Answer:
+class SiteResponse:
     """A response without date, server and connection.
 
     ``errors`` are lines for the log; ``uri`` is the path of an index that was found, for it, too.
@@ -88,63 +88,63 @@ class Site:
         self._files = files
         self._version = version
 
-    def server(self, asked: Asked) -> Server:
+    def server(self, info: RequestInfo) -> Server:
         """The virtual host for a request: by port and name, else the first one there."""
-        host = asked.headers.get("host", "").partition(":")[0].lower()
+        host = info.headers.get("host", "").partition(":")[0].lower()
         there = [
             each
             for each in self._config.hosts
-            if any(_is_for(address, asked.port) for address in each.addresses)
+            if any(_is_for(address, info.port) for address in each.addresses)
         ]
         named = [each for each in there if any(_is_named(name, host) for name in each.names)]
         return next(iter([*named, *there]), self._config.main)
 
-    def answer(self, asked: Asked) -> Answer | Forward:
+    def respond(self, info: RequestInfo) -> SiteResponse | Forward:
         """The answer, with the headers and error documents that the configuration adds."""
-        server = self.server(asked)
-        found = self._answer(asked, server)
+        server = self.server(info)
+        found = self._respond(info, server)
         if isinstance(found, Forward):
             return found
-        return self._finished(found, asked, server)
+        return self._finished(found, info, server)
 
-    def failure(self, status: int, asked: Asked, *errors: tuple[str, str]) -> Answer:
+    def failure(self, status: int, info: RequestInfo, *errors: tuple[str, str]) -> SiteResponse:
         """The answer when another server, or the request itself, is at fault."""
-        server = self.server(asked)
-        found = self._error(status, asked)
+        server = self.server(info)
+        found = self._error(status, info)
         found.errors += errors
         found.settings = tuple(server.settings)
-        return self._finished(found, asked, server)
+        return self._finished(found, info, server)
 
     # -- the steps of a request ------------------------------------------------------------------
 
-    def _answer(self, asked: Asked, server: Server) -> Answer | Forward:
-        if asked.method not in _METHODS:
-            line = f"AH00135: Invalid method in request {asked.method} {asked.target} HTTP/1.1"
-            return self._error(501, asked, ("core:error", line))
-        if asked.method == "TRACE":
-            lines = [f"TRACE {asked.target} HTTP/1.1"]
-            lines += [f"{name.title()}: {value}" for name, value in asked.headers.items()]
+    def _respond(self, info: RequestInfo, server: Server) -> SiteResponse | Forward:
+        if info.method not in _METHODS:
+            line = f"AH00135: Invalid method in request {info.method} {info.target} HTTP/1.1"
+            return self._error(501, info, ("core:error", line))
+        if info.method == "TRACE":
+            lines = [f"TRACE {info.target} HTTP/1.1"]
+            lines += [f"{name.title()}: {value}" for name, value in info.headers.items()]
             echo = "\r\n".join([*lines, "", ""]).encode()
-            return Answer(200, _described(echo, "message/http"), echo)
-        path = path_of(asked.target)
+            return SiteResponse(200, _described(echo, "message/http"), echo)
+        path = path_of(info.target)
         if path is None:
             return self._error(
-                400, asked, ("core:error", f"AH10244: invalid URI path ({asked.target})")
+                400, info, ("core:error", f"AH10244: invalid URI path ({info.target})")
             )
-        if "%2f" in asked.target.partition("?")[0].lower():
-            return self._error(404, asked)
+        if "%2f" in info.target.partition("?")[0].lower():
+            return self._error(404, info)
         for setting in server.settings:
             if setting.name == "proxypass" and (to := _mapped(path, setting.args)) is not None:
                 if setting.args[1] == "!":
                     break
-                return _forward(to, asked, server)
-        if redirected := self._redirect(path, asked, server.settings):
+                return _forward(to, info, server)
+        if redirected := self._redirect(path, info, server.settings):
             return redirected
         target = self._translate(path, server)
         settings = self._settings(server, path, target)
-        if redirected := self._redirect(path, asked, settings[len(server.settings) :]):
+        if redirected := self._redirect(path, info, settings[len(server.settings) :]):
             return redirected
-        return self._from_files(asked, path, target, settings)
+        return self._from_files(info, path, target, settings)
 
     def _translate(self, path: str, server: Server) -> str:
         """The file of a URL's path."""
@@ -177,7 +177,9 @@ class Site:
         )
         return (*server.settings, *(one for each in found for one in each.settings))
 
-    def _redirect(self, path: str, asked: Asked, settings: Iterable[Setting]) -> Answer | None:
+    def _redirect(
+        self, path: str, info: RequestInfo, settings: Iterable[Setting]
+    ) -> SiteResponse | None:
         for name, args in settings:
             if not name.startswith("redirect"):
                 continue
@@ -194,92 +196,96 @@ class Site:
             if to is None:
                 continue
             if not 300 <= status < 400:
-                return self._error(status, asked)
-            query = asked.target.partition("?")[2]
+                return self._error(status, info)
+            query = info.target.partition("?")[2]
             if query and "?" not in to:
                 to = f"{to}?{query}"
-            return self._moved(status, asked, to)
+            return self._moved(status, info, to)
         return None
 
-    def _moved(self, status: int, asked: Asked, to: str) -> Answer:
+    def _moved(self, status: int, info: RequestInfo, to: str) -> SiteResponse:
         if to.startswith("/"):
-            to = f"http://{asked.headers.get('host', 'localhost')}{to}"
+            to = f"http://{info.headers.get('host', 'localhost')}{to}"
         page = error_page(status, self._version, to=to)
-        return Answer(status, [("Location", to), *_described(page, _PAGE_TYPE)], page)
+        return SiteResponse(status, [("Location", to), *_described(page, _PAGE_TYPE)], page)
 
     def _from_files(
-        self, asked: Asked, path: str, target: str, settings: tuple[Setting, ...]
-    ) -> Answer:
+        self, info: RequestInfo, path: str, target: str, settings: tuple[Setting, ...]
+    ) -> SiteResponse:
         files, plain = self._files, target.rstrip("/") or "/"
-        if not _is_granted(settings, asked):
+        if not _is_granted(settings, info):
             line = f"AH01630: client denied by server configuration: {target}"
-            return self._error(403, asked, ("authz_core:error", line), settings=settings)
+            return self._error(403, info, ("authz_core:error", line), settings=settings)
         is_dir = files.is_dir(plain)
         if is_dir and not target.endswith("/"):
-            query = asked.target.partition("?")[2]
-            found = self._moved(301, asked, quote(f"{path}/") + (f"?{query}" if query else ""))
+            query = info.target.partition("?")[2]
+            found = self._moved(301, info, quote(f"{path}/") + (f"?{query}" if query else ""))
             found.settings = settings
             return found
         if is_dir:
             names = last(settings, "directoryindex", ("index.html",))
-            folder = plain.rstrip("/")
-            if index := next((each for each in names if files.exists(f"{folder}/{each}")), ""):
+            directory = plain.rstrip("/")
+            if index := next((each for each in names if files.exists(f"{directory}/{each}")), ""):
                 # What <Files> says of the index is not asked for.
-                found = self._file(asked, f"{folder}/{index}", settings)
+                found = self._file(info, f"{directory}/{index}", settings)
                 found.uri = f"{path}{index}"
                 return found
-        if asked.method not in _READING:
-            return self._unread(asked, settings)
+        if info.method not in _READING:
+            return self._other_method(info, settings)
         if is_dir:
             if _has_indexes(settings):
-                return self._list(asked, path, plain, settings)
+                return self._list(info, path, plain, settings)
         elif files.exists(plain) and not target.endswith("/"):
-            return self._file(asked, plain, settings)
+            return self._file(info, plain, settings)
         fallback = last(settings, "fallbackresource", ("disabled",))[0]
         if fallback != "disabled":
             root = last(settings, "documentroot", (self._config.path("htdocs"),))[0]
             if files.exists(f"{root}{fallback}"):
-                return self._file(asked, f"{root}{fallback}", settings)
+                return self._file(info, f"{root}{fallback}", settings)
         if not is_dir:
-            return self._error(404, asked, settings=settings)
+            return self._error(404, info, settings=settings)
         line = (
             f"AH01276: Cannot serve directory {plain}/: No matching DirectoryIndex "
             f"({','.join(names)}) found, and server-generated directory index forbidden by "
             "Options directive"
         )
-        return self._error(403, asked, ("autoindex:error", line), settings=settings)
+        return self._error(403, info, ("autoindex:error", line), settings=settings)
 
-    def _unread(self, asked: Asked, settings: tuple[Setting, ...]) -> Answer:
+    def _other_method(self, info: RequestInfo, settings: tuple[Setting, ...]) -> SiteResponse:
         """The answer to a method that does not read files."""
-        if asked.method != "OPTIONS":
-            return self._error(405, asked, settings=settings)
+        if info.method != "OPTIONS":
+            return self._error(405, info, settings=settings)
         headers = [("Allow", ALLOW), ("Content-Length", "0"), ("Content-Type", "text/html")]
-        return Answer(200, headers, settings=settings)
+        return SiteResponse(200, headers, settings=settings)
 
-    def _list(self, asked: Asked, path: str, folder: str, settings: tuple[Setting, ...]) -> Answer:
+    def _list(
+        self, info: RequestInfo, path: str, directory: str, settings: tuple[Setting, ...]
+    ) -> SiteResponse:
         names = []
-        for name in sorted(self._files.listdir(folder)):
-            is_dir = self._files.is_dir(posixpath.join(folder, name))
+        for name in sorted(self._files.listdir(directory)):
+            is_dir = self._files.is_dir(posixpath.join(directory, name))
             if not name.startswith(".ht"):
                 names.append(f"{name}/" if is_dir else name)
         page = listing(path, names, self._version)
-        return Answer(200, _described(page, "text/html;charset=ISO-8859-1"), page, [], settings)
+        return SiteResponse(
+            200, _described(page, "text/html;charset=ISO-8859-1"), page, [], settings
+        )
 
-    def _file(self, asked: Asked, path: str, settings: tuple[Setting, ...]) -> Answer:
-        if asked.method not in _READING:
-            return self._unread(asked, settings)
+    def _file(self, info: RequestInfo, path: str, settings: tuple[Setting, ...]) -> SiteResponse:
+        if info.method not in _READING:
+            return self._other_method(info, settings)
         size, modified = self._files.size(path), self._files.mtime(path)
         etag = f'"{size:x}-{int(modified * 1_000_000):x}"'
         date = email.utils.formatdate(modified, usegmt=True)
         headers = [("Last-Modified", date), ("ETag", etag), ("Accept-Ranges", "bytes")]
-        given = asked.headers
+        given = info.headers
         tags = [each.strip() for each in given.get("if-none-match", "").split(",")]
         if etag in tags or "*" in tags or (tags == [""] and given.get("if-modified-since") == date):
-            return Answer(304, headers, b"", [], settings)
+            return SiteResponse(304, headers, b"", [], settings)
         kind = _type(path, settings)
         beyond = re.fullmatch(r"bytes=(\d{1,18})-\d*", given.get("range", ""))
         if beyond and int(beyond[1]) >= size:
-            return self._error(416, asked, settings=settings)
+            return self._error(416, info, settings=settings)
         span = byte_range(given.get("range", ""), size)
         begin, end = (0, size) if span is None else (span[0], span[1] + 1)
         headers.append(("Content-Length", str(end - begin)))
@@ -287,23 +293,23 @@ class Site:
             headers.append(("Content-Range", f"bytes {begin}-{end - 1}/{size}"))
         if kind:
             headers.append(("Content-Type", kind))
-        return Answer(206 if span else 200, headers, FilePart(path, begin, end), [], settings)
+        return SiteResponse(206 if span else 200, headers, FilePart(path, begin, end), [], settings)
 
     def _error(
         self,
         status: int,
-        asked: Asked,
+        info: RequestInfo,
         *errors: tuple[str, str],
         settings: tuple[Setting, ...] = (),
-    ) -> Answer:
-        page = error_page(status, self._version, method=asked.method)
+    ) -> SiteResponse:
+        page = error_page(status, self._version, method=info.method)
         headers = [("Allow", ALLOW)] if status in (405, 501) else []
         headers += _described(page, _PAGE_TYPE)
-        return Answer(status, headers, page, list(errors), settings)
+        return SiteResponse(status, headers, page, list(errors), settings)
 
     # -- what the configuration adds -------------------------------------------------------------
 
-    def _finished(self, found: Answer, asked: Asked, server: Server) -> Answer:
+    def _finished(self, found: SiteResponse, info: RequestInfo, server: Server) -> SiteResponse:
         settings = found.settings or tuple(server.settings)
         if found.status >= 400:
             self._use_document(found, settings, server)
@@ -312,7 +318,9 @@ class Site:
                 _change(found, args)
         return found
 
-    def _use_document(self, found: Answer, settings: tuple[Setting, ...], server: Server) -> None:
+    def _use_document(
+        self, found: SiteResponse, settings: tuple[Setting, ...], server: Server
+    ) -> None:
         """``ErrorDocument``: a text, a page of this server, or a place elsewhere."""
         wanted = ""
         for name, args in settings:
@@ -332,7 +340,7 @@ class Site:
             if not self._files.exists(path) or self._files.is_dir(path):
                 return
             # The page is sent as if it had been asked for, with another status.
-            own = self._file(Asked("GET", wanted, {}, "", 0), path, settings)
+            own = self._file(RequestInfo("GET", wanted, {}, "", 0), path, settings)
             found.headers, found.body = [*others, *own.headers], own.body
             return
         page = wanted.encode()
@@ -360,8 +368,8 @@ def _mapped(path: str, args: tuple[str, ...]) -> str | None:
     return None
 
 
-def _forward(to: str, asked: Asked, server: Server) -> Forward:
-    place, query = urlsplit(to), asked.target.partition("?")[2]
+def _forward(to: str, info: RequestInfo, server: Server) -> Forward:
+    place, query = urlsplit(to), info.target.partition("?")[2]
     target = quote(place.path or "/", safe="/%:@!$&'()*+,;=-._~") + (f"?{query}" if query else "")
     reverse = tuple(
         (each.args[1], each.args[0])
@@ -372,7 +380,7 @@ def _forward(to: str, asked: Asked, server: Server) -> Forward:
     return Forward(place.hostname or "", place.port or 80, target, keeps, reverse)
 
 
-def _is_granted(settings: tuple[Setting, ...], asked: Asked) -> bool:
+def _is_granted(settings: tuple[Setting, ...], info: RequestInfo) -> bool:
     """What the innermost ``Require`` lines say: one that holds is enough."""
     answers: list[bool] = []
     for name, args in settings:
@@ -381,10 +389,10 @@ def _is_granted(settings: tuple[Setting, ...], asked: Asked) -> bool:
                 # A section replaces what outer ones required.
                 answers = [args[1] == "granted"]
             elif args[0] in ("ip", "host"):
-                answers = [*answers[-1:], any(asked.client.startswith(each) for each in args[1:])]
+                answers = [*answers[-1:], any(info.client.startswith(each) for each in args[1:])]
                 answers = answers[-1:]
             elif args[0] == "local":
-                answers = [asked.client.startswith("127.")]
+                answers = [info.client.startswith("127.")]
         elif name == "deny" and args[-1:] == ("all",):
             answers = [False]
         elif name == "allow" and args[-1:] == ("all",):
@@ -424,7 +432,7 @@ def _type(path: str, settings: tuple[Setting, ...]) -> str:
     return kind
 
 
-def _change(found: Answer, args: tuple[str, ...]) -> None:
+def _change(found: SiteResponse, args: tuple[str, ...]) -> None:
     """``Header``; only ``always`` changes errors, too."""
     always = args[0] == "always"
     action, name, *rest = args[1:] if args[0] in ("always", "onsuccess") else args

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def _hash(call: Call, key: bytes) -> Hash:
-    return call.look(key, Hash) or Hash()
+    return call.lookup(key, Hash) or Hash()
 
 
 def _store(call: Call, args: Args, name: str) -> int:

@@ -23,7 +23,7 @@ _OUT_OF_RANGE: Final = "ERR value is out of range, must be positive"
 def _push(*, left: bool, existing: bool = False) -> Command:
     def run(call: Call, args: Args) -> Reply:
         key, *values = args
-        if existing and call.look(key, List) is None:
+        if existing and call.lookup(key, List) is None:
             return 0
         found = call.make(key, List)
         if left:
@@ -51,7 +51,7 @@ def _pop(name: str, *, left: bool) -> Command:
         count = parse_int(args[1], _OUT_OF_RANGE) if len(args) == 2 else 1
         if count < 0:
             raise CommandError(_OUT_OF_RANGE)
-        found = call.look(args[0], List)
+        found = call.lookup(args[0], List)
         if found is None:
             return None if len(args) == 1 else NULL_LIST
         taken = _take(call, args[0], found, count, left=left)
@@ -61,24 +61,24 @@ def _pop(name: str, *, left: bool) -> Command:
 
 
 def _llen(call: Call, args: Args) -> Reply:
-    return len(call.look(args[0], List) or ())
+    return len(call.lookup(args[0], List) or ())
 
 
 def _lrange(call: Call, args: Args) -> Reply:
     parse_int(args[1]), parse_int(args[2])
-    found = call.look(args[0], List) or List()
+    found = call.lookup(args[0], List) or List()
     start, stop = span(len(found), args[1], args[2])
     return list(found[start:stop])
 
 
 def _lindex(call: Call, args: Args) -> Reply:
-    found = call.look(args[0], List)
+    found = call.lookup(args[0], List)
     index = parse_int(args[1]) if found is not None else 0
     return found[index] if found is not None and -len(found) <= index < len(found) else None
 
 
 def _lset(call: Call, args: Args) -> Reply:
-    found = call.look(args[0], List)
+    found = call.lookup(args[0], List)
     if found is None:
         raise CommandError("ERR no such key")
     index = parse_int(args[1])
@@ -91,7 +91,7 @@ def _lset(call: Call, args: Args) -> Reply:
 
 def _ltrim(call: Call, args: Args) -> Reply:
     parse_int(args[1]), parse_int(args[2])
-    found = call.look(args[0], List)
+    found = call.lookup(args[0], List)
     if found is not None:
         start, stop = span(len(found), args[1], args[2])
         found[:] = found[start:stop]
@@ -101,7 +101,7 @@ def _ltrim(call: Call, args: Args) -> Reply:
 
 def _lrem(call: Call, args: Args) -> Reply:
     key, count, value = args[0], parse_int(args[1]), args[2]
-    found = call.look(key, List)
+    found = call.lookup(key, List)
     if found is None:
         return 0
     places = [at for at, each in enumerate(found) if each == value]
@@ -117,7 +117,7 @@ def _linsert(call: Call, args: Args) -> Reply:
     key, where, pivot, value = args
     if where.upper() not in (b"BEFORE", b"AFTER"):
         raise CommandError(SYNTAX)
-    found = call.look(key, List)
+    found = call.lookup(key, List)
     if found is None:
         return 0
     if pivot not in found:
@@ -150,7 +150,7 @@ def _lpos(call: Call, args: Args) -> Reply:
                     raise CommandError("ERR MAXLEN can't be negative")
             case _:
                 raise CommandError(SYNTAX)
-    found = call.look(key, List) or List()
+    found = call.lookup(key, List) or List()
     places = range(len(found)) if rank > 0 else range(len(found) - 1, -1, -1)
     hits = [at for at in places[: length or None] if found[at] == value][abs(rank) - 1 :]
     if count < 0:
@@ -166,10 +166,10 @@ def _side(word: bytes) -> bool:
 
 def _move(call: Call, source: bytes, target: bytes, take: bytes, put: bytes) -> bytes | None:
     from_left, to_left = _side(take), _side(put)
-    found = call.look(source, List)
+    found = call.lookup(source, List)
     if found is None:
         return None
-    call.look(target, List)
+    call.lookup(target, List)
     value = found[0 if from_left else -1]
     _take(call, source, found, 1, left=from_left)
     there = call.make(target, List)
@@ -204,7 +204,7 @@ def _blocking_pop(*, left: bool) -> Command:
         *keys, timeout = args
         until = deadline(call, timeout)
         for key in keys:
-            found = call.look(key, List)
+            found = call.lookup(key, List)
             if found is not None:
                 call.replicate([b"LPOP" if left else b"RPOP", key])
                 return [key, *_take(call, key, found, 1, left=left)]

@@ -20,7 +20,7 @@ _OUT_OF_RANGE: Final = "ERR value is out of range, must be positive"
 
 
 def _set(call: Call, key: bytes) -> Set:
-    return call.look(key, Set) or Set()
+    return call.lookup(key, Set) or Set()
 
 
 def _sadd(call: Call, args: Args) -> Reply:
@@ -49,10 +49,10 @@ def _smismember(call: Call, args: Args) -> Reply:
 
 def _smove(call: Call, args: Args) -> Reply:
     source, target, member = args
-    found = call.look(source, Set)
+    found = call.lookup(source, Set)
     if found is None:
         return 0
-    call.look(target, Set)
+    call.lookup(target, Set)
     if member not in found:
         return 0
     if source != target:

@@ -30,7 +30,7 @@ _OUT_OF_RANGE: Final = "ERR value is out of range, must be positive"
 
 
 def _zset(call: Call, key: bytes) -> SortedSet:
-    return call.look(key, SortedSet) or SortedSet()
+    return call.lookup(key, SortedSet) or SortedSet()
 
 
 def _zadd(call: Call, args: Args) -> Reply:
@@ -47,7 +47,7 @@ def _zadd(call: Call, args: Args) -> Reply:
     if b"INCR" in flags and len(rest) > 2:
         raise CommandError("ERR INCR option supports a single increment-element pair")
     scores = [parse_float(each) for each in rest[::2]]
-    found = call.look(key, SortedSet)
+    found = call.lookup(key, SortedSet)
     if found is None:
         if b"XX" in flags:
             return None if b"INCR" in flags else 0
@@ -269,7 +269,7 @@ def _blocking_pop(*, lowest: bool) -> Command:
         *keys, timeout = args
         until = deadline(call, timeout)
         for key in keys:
-            found = call.look(key, SortedSet)
+            found = call.lookup(key, SortedSet)
             if found is not None:
                 score, member = found.order[0 if lowest else -1]
                 found.remove(member)

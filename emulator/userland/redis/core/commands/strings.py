@@ -34,7 +34,7 @@ def expiry_ms(call: Call, option: bytes, text: bytes, name: str) -> int:
 
 
 def _get(call: Call, args: Args) -> Reply:
-    return call.look(args[0], bytes)
+    return call.lookup(args[0], bytes)
 
 
 def _set(call: Call, args: Args) -> Reply:
@@ -55,7 +55,7 @@ def _set(call: Call, args: Args) -> Reply:
         at += 1
     if {b"NX", b"XX"} <= flags or {b"KEEPTTL", b"EXPIRES"} <= flags:
         raise CommandError(SYNTAX)
-    old = call.look(key, bytes) if b"GET" in flags else None
+    old = call.lookup(key, bytes) if b"GET" in flags else None
     exists = call.find(key) is not None
     if (b"NX" in flags and exists) or (b"XX" in flags and not exists):
         return old
@@ -86,13 +86,13 @@ def _set_for(name: str, option: bytes) -> Command:
 
 
 def _getset(call: Call, args: Args) -> Reply:
-    old = call.look(args[0], bytes)
+    old = call.lookup(args[0], bytes)
     call.put(args[0], args[1])
     return old
 
 
 def _getdel(call: Call, args: Args) -> Reply:
-    old = call.look(args[0], bytes)
+    old = call.lookup(args[0], bytes)
     if old is not None:
         call.remove(args[0])
     return old
@@ -106,7 +106,7 @@ def _getex(call: Call, args: Args) -> Reply:
         expires = expiry_ms(call, option, options[1], "getex")
     elif options and (option != b"PERSIST" or len(options) > 1):
         raise CommandError(SYNTAX)
-    value = call.look(key, bytes)
+    value = call.lookup(key, bytes)
     if value is not None and expires is not None:
         call.store.expire_at(call.db, key, expires)
         call.changed(key)
@@ -144,7 +144,7 @@ def _msetnx(call: Call, args: Args) -> Reply:
 
 
 def _append(call: Call, args: Args) -> Reply:
-    value = (call.look(args[0], bytes) or b"") + args[1]
+    value = (call.lookup(args[0], bytes) or b"") + args[1]
     if len(value) > MAX_BULK_BYTES:
         raise CommandError(TOO_LONG)
     call.put(args[0], value, keep_expiry=True)
@@ -152,12 +152,12 @@ def _append(call: Call, args: Args) -> Reply:
 
 
 def _strlen(call: Call, args: Args) -> Reply:
-    return len(call.look(args[0], bytes) or b"")
+    return len(call.lookup(args[0], bytes) or b"")
 
 
 def _getrange(call: Call, args: Args) -> Reply:
     parse_int(args[1]), parse_int(args[2])
-    value = call.look(args[0], bytes) or b""
+    value = call.lookup(args[0], bytes) or b""
     start, stop = span(len(value), args[1], args[2])
     return value[start:stop]
 
@@ -166,7 +166,7 @@ def _setrange(call: Call, args: Args) -> Reply:
     key, offset, part = args[0], parse_int(args[1]), args[2]
     if offset < 0:
         raise CommandError("ERR offset is out of range")
-    value = call.look(key, bytes) or b""
+    value = call.lookup(key, bytes) or b""
     if not part:
         return len(value)
     if offset + len(part) > MAX_BULK_BYTES:
@@ -178,7 +178,7 @@ def _setrange(call: Call, args: Args) -> Reply:
 
 
 def _step(call: Call, key: bytes, by: int) -> Reply:
-    value = call.look(key, bytes)
+    value = call.lookup(key, bytes)
     old = 0 if value is None else parse_int(value)
     new = checked(old + by)
     call.put(key, b"%d" % new, keep_expiry=True)
@@ -186,7 +186,7 @@ def _step(call: Call, key: bytes, by: int) -> Reply:
 
 
 def _incrbyfloat(call: Call, args: Args) -> Reply:
-    value = call.look(args[0], bytes)
+    value = call.lookup(args[0], bytes)
     new = add_decimal(b"0" if value is None else value, args[1])
     call.put(args[0], new, keep_expiry=True)
     call.replicate([b"SET", args[0], new, b"KEEPTTL"])
@@ -205,7 +205,7 @@ def _setbit(call: Call, args: Args) -> Reply:
     offset = _bit_offset(args[1])
     if args[2] not in (b"0", b"1"):
         raise CommandError("ERR bit is not an integer or out of range")
-    value = bytearray(call.look(args[0], bytes) or b"")
+    value = bytearray(call.lookup(args[0], bytes) or b"")
     byte, mask = offset // 8, 0x80 >> offset % 8
     missing = max(0, byte + 1 - len(value))
     call.store.memory.grow(missing)
@@ -218,13 +218,13 @@ def _setbit(call: Call, args: Args) -> Reply:
 
 def _getbit(call: Call, args: Args) -> Reply:
     offset = _bit_offset(args[1])
-    value = call.look(args[0], bytes) or b""
+    value = call.lookup(args[0], bytes) or b""
     byte = value[offset // 8] if offset // 8 < len(value) else 0
     return int(bool(byte & 0x80 >> offset % 8))
 
 
 def _bitcount(call: Call, args: Args) -> Reply:
-    value = call.look(args[0], bytes)
+    value = call.lookup(args[0], bytes)
     if value is None:
         return 0
     if len(args) == 1:

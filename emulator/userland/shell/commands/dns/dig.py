@@ -14,10 +14,10 @@ from podwire.emulator.userland.shell.commands.dns.dig_options import NotEmulated
 from podwire.emulator.userland.shell.commands.dns.message_text import header, records, sections
 from podwire.emulator.userland.shell.commands.dns.question import (
     NoAnswerError,
-    ask_one,
     candidates,
     config_of,
     query,
+    send_query,
     server_address,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from dns.message import Message
 
     from podwire.emulator.userland.shell.commands.dns.dig_options import Options
-    from podwire.emulator.userland.shell.commands.dns.question import Answer
+    from podwire.emulator.userland.shell.commands.dns.question import QueryResult
 
 VERSION: Final = "9.18.49"
 USAGE: Final = """\
@@ -73,7 +73,7 @@ async def _one(ctx: ShellContext, argv: list[str], options: Options, *, first: b
     except ResolveError as error:
         ctx.err(f"dig: couldn't get address for '{error}': not found\n")
         return EXIT_USAGE
-    options.way.servers = tuple(given) or config.nameservers or ("127.0.0.1",)
+    options.settings.servers = tuple(given) or config.nameservers or ("127.0.0.1",)
     greeting = ""
     if first and "cmd" in options.show and not options.short:
         greeting = "\n" + " ".join((f"; <<>> DiG {VERSION} <<>>", *argv[1:])) + "\n"
@@ -82,14 +82,14 @@ async def _one(ctx: ShellContext, argv: list[str], options: Options, *, first: b
         greeting += ";; global options: +cmd\n"
     names = candidates(options.name, config) if options.search else [options.name]
     kind = options.type or dns.rdatatype.A
-    answer: Answer | None = None
+    answer: QueryResult | None = None
     for name in names:
         try:
             if options.shows_query and not options.short:
-                asked = query(ctx, options.way, name, kind)
-                ctx.out(greeting + "".join(f"{line}\n" for line in _sent(options, asked)))
+                request = query(ctx, options.settings, name, kind)
+                ctx.out(greeting + "".join(f"{line}\n" for line in _sent(options, request)))
                 greeting = ""
-            answer = await ask_one(ctx, options.way, name, kind)
+            answer = await send_query(ctx, options.settings, name, kind)
         except UsageError as error:
             ctx.err(f"dig: {error}\n")
             return EXIT_INTERNAL
@@ -108,20 +108,20 @@ async def _one(ctx: ShellContext, argv: list[str], options: Options, *, first: b
     return 0
 
 
-def _print_short(ctx: ShellContext, options: Options, answer: Answer) -> None:
+def _print_short(ctx: ShellContext, options: Options, answer: QueryResult) -> None:
     end = ""
     if options.identify:
         end = f" from server {answer.server} in {_time(options, answer)}."
     ctx.out("".join(f"{data}{end}\n" for rrset in answer.message.answer for data in rrset))
 
 
-def _time(options: Options, answer: Answer) -> str:
+def _time(options: Options, answer: QueryResult) -> str:
     if options.microseconds:
         return f"{int(answer.took_s * 1_000_000)} usec"
     return f"{int(answer.took_s * 1000)} {'ms' if options.short else 'msec'}"
 
 
-def _lines(ctx: ShellContext, options: Options, answer: Answer) -> list[str]:
+def _lines(ctx: ShellContext, options: Options, answer: QueryResult) -> list[str]:
     message, show = answer.message, options.show
     lines: list[str] = []
     if "comments" in show:
@@ -167,10 +167,10 @@ def _header(message: Message) -> list[str]:
             ";; You are currently testing what happens when an mDNS query is leaked to DNS",
         ]
     lines += header(message)
-    answered, asked, can = (
+    received, request, can = (
         message.flags & flag for flag in (dns.flags.QR, dns.flags.RD, dns.flags.RA)
     )
-    if answered and asked and not can:
+    if received and request and not can:
         lines.append(";; WARNING: recursion requested but not available")
     lines.append("")
     if message.edns >= 0:

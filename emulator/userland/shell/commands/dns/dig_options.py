@@ -11,7 +11,11 @@ import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.dns.message_text import Style
-from podwire.emulator.userland.shell.commands.dns.question import BUFFER_BYTES, Way, reverse_name
+from podwire.emulator.userland.shell.commands.dns.question import (
+    BUFFER_BYTES,
+    QuerySettings,
+    reverse_name,
+)
 
 # What is printed; ``+noall +answer`` leaves one of them.
 PARTS: Final = ("cmd", "comments", "question", "answer", "authority", "additional", "stats")
@@ -55,7 +59,7 @@ class Options:
     ndots: int | None = None
     show: set[str] = field(default_factory=lambda: set(PARTS))
     style: Style = field(default_factory=Style)
-    way: Way = field(default_factory=lambda: Way(()))
+    settings: QuerySettings = field(default_factory=lambda: QuerySettings(()))
     # Lines about words that count for nothing.
     warnings: list[str] = field(default_factory=list)
 
@@ -67,7 +71,7 @@ class Options:
             type=rdtype or self.type,
             show=set(self.show),
             style=replace(self.style),
-            way=replace(self.way),
+            settings=replace(self.settings),
         )
 
 
@@ -87,7 +91,7 @@ def parse(words: list[str]) -> list[Options]:
             value = word[2:] or (rest.pop(0) if rest and letter in _TAKE_VALUE else "")
             match letter:
                 case "p" if value.isdigit():
-                    common.way.port = int(value)
+                    common.settings.port = int(value)
                 case "x" if reverse_name(value):
                     found.append(common.about(reverse_name(value), dns.rdatatype.PTR))
                 case "q" if value:
@@ -97,7 +101,7 @@ def parse(words: list[str]) -> list[Options]:
                 case "t":
                     common.warnings.append(f";; Warning, ignoring invalid type {value}")
                 case "c" if class_of(value):
-                    current.way.rdclass = class_of(value)
+                    current.settings.rdclass = class_of(value)
                 case "c":
                     common.warnings.append(f";; Warning, ignoring invalid class {value}")
                 case "u":
@@ -111,7 +115,7 @@ def parse(words: list[str]) -> list[Options]:
         elif type_of(word) and "." not in word:
             current.type = type_of(word)
         elif class_of(word) and "." not in word:
-            current.way.rdclass = class_of(word)
+            current.settings.rdclass = class_of(word)
         else:
             found.append(common.about(word))
     if not found:
@@ -142,7 +146,7 @@ def _switch(options: Options, text: str) -> None:
     plain = name if on else name[2:]
     known = (*_SWITCHES, *_ACCEPTED, *_NOT_EMULATED)
     switch = next((each for each in known if plain and each.startswith(plain)), "")
-    style, way = options.style, options.way
+    style, settings = options.style, options.settings
     number = int(value) if value.isdigit() and len(value) < 6 else None
     match switch:
         case "all":
@@ -162,26 +166,26 @@ def _switch(options: Options, text: str) -> None:
         case "qr":
             options.shows_query = on
         case "tcp" | "vc":
-            way.tcp = on
+            settings.tcp = on
         case "ignore":
-            way.ignore = on
+            settings.ignore = on
         case "recurse" | "rdflag":
-            way.recurse = on
+            settings.recurse = on
         case "cdflag":
-            way.checking_disabled = on
+            settings.checking_disabled = on
         case "dnssec" | "do":
-            way.dnssec_ok = on
-            way.buffer_size = way.buffer_size or BUFFER_BYTES
+            settings.dnssec_ok = on
+            settings.buffer_size = settings.buffer_size or BUFFER_BYTES
         case "edns":
-            way.buffer_size = BUFFER_BYTES if on else None
+            settings.buffer_size = BUFFER_BYTES if on else None
         case "bufsize":
-            way.buffer_size = BUFFER_BYTES if number is None else number
+            settings.buffer_size = BUFFER_BYTES if number is None else number
         case "time" | "timeout" if number is not None:
-            way.timeout_s = float(max(number, 1))
+            settings.timeout_s = float(max(number, 1))
         case "tries" if number is not None:
-            way.tries = max(number, 1)
+            settings.tries = max(number, 1)
         case "retry" if number is not None:
-            way.tries = number + 1
+            settings.tries = number + 1
         case "multiline":
             style.multiline = on
         case "ttlid":

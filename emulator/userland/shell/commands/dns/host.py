@@ -18,18 +18,18 @@ from podwire.emulator.userland.shell.commands.dns.message_text import (
 )
 from podwire.emulator.userland.shell.commands.dns.question import (
     NoAnswerError,
-    Way,
-    ask_one,
+    QuerySettings,
     candidates,
     config_of,
     reverse_name,
+    send_query,
     server_address,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import ResolveError
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.shell.commands.dns.question import Answer
+    from podwire.emulator.userland.shell.commands.dns.question import QueryResult
 
 VERSION: Final = "9.18.49"
 _TAKE_VALUE: Final = "tcpWRNm"
@@ -51,19 +51,24 @@ _WORDS: Final = {
 }
 
 
-class _Asked(NamedTuple):
+class _Arguments(NamedTuple):
     """The words of the command line."""
 
-    way: Way
+    settings: QuerySettings
     kind: int
     verbose: bool
     ndots: int | None
     positional: list[str]
 
 
-def _parse(argv: list[str]) -> _Asked:
+def _parse(argv: list[str]) -> _Arguments:
     """Raises UsageError for a type or class that is none, ValueError for any other wrong word."""
-    way, kind, verbose, ndots = Way((), timeout_s=5.0, tries=2, buffer_size=None), 0, False, None
+    settings, kind, verbose, ndots = (
+        QuerySettings((), timeout_s=5.0, tries=2, buffer_size=None),
+        0,
+        False,
+        None,
+    )
     positional: list[str] = []
     words = argv[1:]
     while words:
@@ -84,15 +89,15 @@ def _parse(argv: list[str]) -> _Asked:
                     if not kind:
                         raise UsageError(f"invalid type: {value}\n")
                 case "c":
-                    way.rdclass = class_of(value)
-                    if not way.rdclass:
+                    settings.rdclass = class_of(value)
+                    if not settings.rdclass:
                         raise UsageError(f"invalid class: {value}")
                 case "p":
-                    way.port = int(value)
+                    settings.port = int(value)
                 case "W":
-                    way.timeout_s = float(max(int(value), 1))
+                    settings.timeout_s = float(max(int(value), 1))
                 case "R":
-                    way.tries = max(int(value), 1) + 1
+                    settings.tries = max(int(value), 1) + 1
                 case "N":
                     ndots = int(value)
                 case "a" | "A":
@@ -100,18 +105,18 @@ def _parse(argv: list[str]) -> _Asked:
                 case "v" | "d":
                     verbose = True
                 case "r":
-                    way.recurse = False
+                    settings.recurse = False
                 case "T":
-                    way.tcp = True
+                    settings.tcp = True
                 case "w":
-                    way.timeout_s = _FOR_EVER_S
+                    settings.timeout_s = _FOR_EVER_S
                 case "4" | "s" | "U" | "m":
                     pass
                 case "C" | "l" | "i" | "6":
                     raise UsageError(f"-{letter} is not emulated")
                 case _:
                     raise ValueError(word)
-    return _Asked(way, kind, verbose, ndots, positional)
+    return _Arguments(settings, kind, verbose, ndots, positional)
 
 
 async def host(ctx: ShellContext, argv: list[str]) -> int:
@@ -120,36 +125,36 @@ async def host(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"host {VERSION}\n")
         return 0
     try:
-        asked = _parse(argv)
+        arguments = _parse(argv)
     except UsageError as error:
         ctx.err(f"host: {error}\n")
         return 2
     except ValueError:
-        asked = _Asked(Way(()), 0, False, None, [])
-    if not asked.positional:
+        arguments = _Arguments(QuerySettings(()), 0, False, None, [])
+    if not arguments.positional:
         ctx.err(USAGE)
         return 1
     config = config_of(ctx)
-    way = asked.way
-    name, *servers = asked.positional
-    way.servers = config.nameservers or ("127.0.0.1",)
+    settings = arguments.settings
+    name, *servers = arguments.positional
+    settings.servers = config.nameservers or ("127.0.0.1",)
     greeting = ""
     if servers:
         try:
-            way.servers = (await server_address(ctx, servers[0]),)
+            settings.servers = (await server_address(ctx, servers[0]),)
         except ResolveError:
             ctx.err(f"host: couldn't get address for '{servers[0]}': not found\n")
             return 1
         greeting = (
             f"Using domain server:\nName: {servers[0]}\n"
-            f"Address: {way.servers[0]}#{way.port}\nAliases: \n\n"
+            f"Address: {settings.servers[0]}#{settings.port}\nAliases: \n\n"
         )
-    if asked.ndots is not None:
-        config = replace(config, ndots=asked.ndots)
+    if arguments.ndots is not None:
+        config = replace(config, ndots=arguments.ndots)
     reverse = reverse_name(name)
     names = [reverse] if reverse else candidates(name, config)
     try:
-        return await _print(ctx, asked, name, names, greeting)
+        return await _print(ctx, arguments, name, names, greeting)
     except UsageError as error:
         ctx.err(f"host: {error}\n")
     except NoAnswerError as error:
@@ -158,26 +163,32 @@ async def host(ctx: ShellContext, argv: list[str]) -> int:
 
 
 async def _print(
-    ctx: ShellContext, asked: _Asked, name: str, names: list[str], greeting: str
+    ctx: ShellContext, arguments: _Arguments, name: str, names: list[str], greeting: str
 ) -> int:
     reverse = reverse_name(name)
-    kinds = [asked.kind] if asked.kind else [int(PTR)] if reverse else [int(A), int(AAAA), int(MX)]
+    kinds = (
+        [arguments.kind]
+        if arguments.kind
+        else [int(PTR)]
+        if reverse
+        else [int(A), int(AAAA), int(MX)]
+    )
 
-    async def ask(complete: str, kind: int) -> Answer:
+    async def resolve(complete: str, kind: int) -> QueryResult:
         nonlocal greeting
-        if asked.verbose:
+        if arguments.verbose:
             ctx.out(f'Trying "{complete.rstrip(".")}"\n')
-        answer = await ask_one(ctx, asked.way, complete, kind)
+        answer = await send_query(ctx, arguments.settings, complete, kind)
         ctx.out(greeting)
         greeting = ""
-        if asked.verbose and answer.rcode == "NOERROR":
+        if arguments.verbose and answer.rcode == "NOERROR":
             ctx.out(_verbose(answer))
         return answer
 
-    answer: Answer | None = None
+    answer: QueryResult | None = None
     found = ""
     for found in names:
-        answer = await ask(found, kinds[0])
+        answer = await resolve(found, kinds[0])
         if answer.ends_search:
             break
     assert answer is not None
@@ -185,11 +196,11 @@ async def _print(
         number = int(answer.message.rcode())
         shown = found.rstrip(".") if answer.ends_search else reverse or name
         ctx.out(f"Host {shown} not found: {number}({answer.rcode})\n")
-        if asked.verbose:
+        if arguments.verbose:
             ctx.out(_received(answer))
         return 1
-    answers = [answer, *[await ask(found, kind) for kind in kinds[1:]]]
-    if asked.verbose:
+    answers = [answer, *[await resolve(found, kind) for kind in kinds[1:]]]
+    if arguments.verbose:
         return 0
     lines = list(dict.fromkeys(line for answer in answers for line in _lines(answer)))
     if not lines and len(kinds) == 1:
@@ -199,7 +210,7 @@ async def _print(
     return 0
 
 
-def _lines(answer: Answer) -> list[str]:
+def _lines(answer: QueryResult) -> list[str]:
     return [
         f"{str(rrset.name).rstrip('.')} {_WORDS.get(rrset.rdtype, 'has record')} {data}"
         for rrset in answer.message.answer
@@ -207,7 +218,7 @@ def _lines(answer: Answer) -> list[str]:
     ]
 
 
-def _verbose(answer: Answer) -> str:
+def _verbose(answer: QueryResult) -> str:
     """The whole message, as dig prints it."""
     lines = [*header(answer.message), "", ";; QUESTION SECTION:"]
     lines += [*map(PLAIN.question, answer.message.question), ""]
@@ -217,7 +228,7 @@ def _verbose(answer: Answer) -> str:
     return "".join(f"{line}\n" for line in lines) + _received(answer)
 
 
-def _received(answer: Answer) -> str:
+def _received(answer: QueryResult) -> str:
     took = int(answer.took_s * 1000)
     return f"Received {answer.size} bytes from {answer.server}#{answer.port} in {took} ms\n"
 

@@ -39,13 +39,13 @@ class Style:
             return 24, 32, 40, 48
         return 24, 24, 32, 40
 
-    def question(self, asked: RRset) -> str:
+    def question(self, rrset: RRset) -> str:
         """The line of a question."""
         _, rdclass, kind, _ = self._columns
         return ";" + columns(
-            (0, str(asked.name)),
-            (rdclass, dns.rdataclass.to_text(asked.rdclass)),
-            (kind, dns.rdatatype.to_text(asked.rdtype)),
+            (0, str(rrset.name)),
+            (rdclass, dns.rdataclass.to_text(rrset.rdclass)),
+            (kind, dns.rdatatype.to_text(rrset.rdtype)),
         )
 
     def record(self, rrset: RRset, data: Rdata) -> str:

@@ -11,11 +11,11 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.dns.dig_options import class_of, type_of
 from podwire.emulator.userland.shell.commands.dns.question import (
     NoAnswerError,
-    Way,
-    ask_one,
+    QuerySettings,
     candidates,
     config_of,
     reverse_name,
+    send_query,
     server_address,
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -24,7 +24,7 @@ from podwire.emulator.userland.shell.names import ResolveError
 if TYPE_CHECKING:
     from dns.rrset import RRset
 
-    from podwire.emulator.userland.shell.commands.dns.question import Answer
+    from podwire.emulator.userland.shell.commands.dns.question import QueryResult
 
 BUSYBOX_USAGE: Final = """\
 BusyBox v1.36.1 (2024-06-10 07:11:47 UTC) multi-call binary.
@@ -51,7 +51,7 @@ class _WrongOptionError(UsageError):
     """Busybox ends with it; BIND's nslookup goes on without the option."""
 
 
-def _set(way: Way, word: str) -> int:
+def _set(settings: QuerySettings, word: str) -> int:
     """Take an option; the type of records that it asks for, or 0."""
     name, _, value = word.lstrip("-").partition("=")
     number = int(value) if value.isdigit() and len(value) < 6 else None
@@ -63,17 +63,17 @@ def _set(way: Way, word: str) -> int:
         case "class" | "cl":
             if not (rdclass := class_of(value)):
                 raise _WrongOptionError(f"unknown query class: {value}")
-            way.rdclass = rdclass
+            settings.rdclass = rdclass
         case "port" | "po" if number is not None:
-            way.port = number
+            settings.port = number
         case "timeout" | "t" if number is not None:
-            way.timeout_s = float(max(number, 1))
+            settings.timeout_s = float(max(number, 1))
         case "retry" | "ret" if number is not None:
-            way.tries = number + 1
+            settings.tries = number + 1
         case "vc" | "novc":
-            way.tcp = name == "vc"
+            settings.tcp = name == "vc"
         case "recurse" | "norecurse" | "rec" | "norec":
-            way.recurse = not name.startswith("no")
+            settings.recurse = not name.startswith("no")
         case "debug" | "nodebug" | "d2" | "nod2" | "search" | "nosearch" | "fail" | "nofail":
             pass
         case _:
@@ -84,14 +84,14 @@ def _set(way: Way, word: str) -> int:
 async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
     """Print the addresses of a name, or the name of an address."""
     busybox = ctx.style == "busybox" and not _has_bind(ctx)
-    way, kind = Way((), buffer_size=None), 0
+    settings, kind = QuerySettings((), buffer_size=None), 0
     positional = []
     for word in argv[1:]:
         if not word.startswith("-") or word == "-":
             positional.append(word)
             continue
         try:
-            kind = _set(way, word) or kind
+            kind = _set(settings, word) or kind
         except _WrongOptionError as error:
             if busybox:
                 ctx.err(BUSYBOX_USAGE)
@@ -103,17 +103,17 @@ async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
     server = positional[1] if len(positional) > 1 else ""
     host, _, port = server.partition(":")
     if port.isdigit():
-        way.port = int(port)
+        settings.port = int(port)
     try:
         given = (await server_address(ctx, host),) if host else ()
     except ResolveError:
         ctx.err(f"nslookup: couldn't get address for '{host}': not found\n")
         return 1
-    way.servers = given or config_of(ctx).nameservers or ("127.0.0.1",)
+    settings.servers = given or config_of(ctx).nameservers or ("127.0.0.1",)
     try:
         if busybox:
-            return await _busybox(ctx, way, positional[0], kind, server)
-        return await _bind(ctx, way, positional[0], kind, given=bool(given))
+            return await _busybox(ctx, settings, positional[0], kind, server)
+        return await _bind(ctx, settings, positional[0], kind, given=bool(given))
     except UsageError as error:
         ctx.err(f"nslookup: {error}\n")
         return 1
@@ -124,16 +124,18 @@ def _has_bind(ctx: ShellContext) -> bool:
     return ctx.commands.find("dig") is not None
 
 
-async def _bind(ctx: ShellContext, way: Way, name: str, kind: int, *, given: bool) -> int:
+async def _bind(
+    ctx: ShellContext, settings: QuerySettings, name: str, kind: int, *, given: bool
+) -> int:
     """BIND's way: the search list as in glibc, and one answer."""
     reverse = reverse_name(name)
     kinds = [kind] if kind else [int(PTR)] if reverse else [int(A), int(AAAA)]
     names = [reverse] if reverse else candidates(name, config_of(ctx))
-    answer: Answer | None = None
+    answer: QueryResult | None = None
     complete = ""
     for complete in names:
         try:
-            answer = await ask_one(ctx, way, complete, kinds[0])
+            answer = await send_query(ctx, settings, complete, kinds[0])
         except NoAnswerError as error:
             ctx.out(f"{error}\n;; no servers could be reached\n\n")
             return 1
@@ -145,10 +147,10 @@ async def _bind(ctx: ShellContext, way: Way, name: str, kind: int, *, given: boo
     is_plain = bool(reverse) and not kind
     is_final = bool(answer.message.flags & dns.flags.AA)
     if not is_plain:
-        ctx.out(f"Server:\t\t{answer.server}\nAddress:\t{answer.server}#{way.port}\n\n")
+        ctx.out(f"Server:\t\t{answer.server}\nAddress:\t{answer.server}#{settings.port}\n\n")
     if answer.rcode != "NOERROR":
-        asked = complete if answer.ends_search else reverse or name
-        ctx.out(f"** server can't find {asked.rstrip('.')}: {answer.rcode}\n\n")
+        qname = complete if answer.ends_search else reverse or name
+        ctx.out(f"** server can't find {qname.rstrip('.')}: {answer.rcode}\n\n")
         return 1
     if not is_final and not is_plain:
         ctx.out("Non-authoritative answer:\n")
@@ -156,7 +158,7 @@ async def _bind(ctx: ShellContext, way: Way, name: str, kind: int, *, given: boo
     found = bool(lines)
     for other in kinds[1:]:
         ctx.out("".join(lines))
-        answer = await ask_one(ctx, way, complete, other)
+        answer = await send_query(ctx, settings, complete, other)
         _note(ctx, answer, given=given)
         lines = _lines([each for each in answer.message.answer if each.rdtype != CNAME], dots=True)
         found |= bool(lines)
@@ -168,14 +170,16 @@ async def _bind(ctx: ShellContext, way: Way, name: str, kind: int, *, given: boo
     return 0
 
 
-def _note(ctx: ShellContext, answer: Answer, *, given: bool) -> None:
+def _note(ctx: ShellContext, answer: QueryResult, *, given: bool) -> None:
     if answer.retried:
         ctx.out(";; Truncated, retrying in TCP mode.\n")
     if not given and not answer.message.flags & dns.flags.RA:
         ctx.out(f";; Got recursion not available from {answer.server}\n")
 
 
-async def _busybox(ctx: ShellContext, way: Way, name: str, kind: int, server: str) -> int:
+async def _busybox(
+    ctx: ShellContext, settings: QuerySettings, name: str, kind: int, server: str
+) -> int:
     """Busybox's way: every name of the search list is asked for, and every answer printed."""
     reverse = reverse_name(name)
     kinds = [kind] if kind else [int(PTR)] if reverse else [int(A), int(AAAA)]
@@ -184,13 +188,13 @@ async def _busybox(ctx: ShellContext, way: Way, name: str, kind: int, server: st
     names = [reverse or name]
     if not reverse and "." not in name and search:
         names = [f"{name}.{domain}" for domain in search]
-    shown = server or way.servers[0]
-    address = shown if ":" in shown else f"{shown}:{way.port}"
-    answers: list[tuple[str, Answer]] = []
+    shown = server or settings.servers[0]
+    address = shown if ":" in shown else f"{shown}:{settings.port}"
+    answers: list[tuple[str, QueryResult]] = []
     for each in kinds:
         for complete in names:
             try:
-                answers.append((complete, await ask_one(ctx, way, complete, each)))
+                answers.append((complete, await send_query(ctx, settings, complete, each)))
             except NoAnswerError:
                 ctx.out(";; connection timed out; no servers could be reached\n\n")
                 return 1

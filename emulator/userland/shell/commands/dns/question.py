@@ -18,7 +18,7 @@ import dns.reversename
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
-from podwire.emulator.userland.dns.exchange import ask
+from podwire.emulator.userland.dns.exchange import send_queries
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.names import resolve
 
@@ -37,7 +37,7 @@ class NoAnswerError(PodwireError):
     """No server answered; each line says why one did not."""
 
 
-class Answer(NamedTuple):
+class QueryResult(NamedTuple):
     """A reply, who gave it, and how."""
 
     message: dns.message.Message
@@ -60,7 +60,7 @@ class Answer(NamedTuple):
 
 
 @dataclass(slots=True)
-class Way:
+class QuerySettings:
     """How to ask: the servers, and the options of the command line."""
 
     servers: tuple[str, ...]
@@ -109,52 +109,62 @@ def reverse_name(text: str) -> str:
         return ""
 
 
-async def ask_one(ctx: ShellContext, way: Way, name: str, rdtype: int) -> Answer:
+async def send_query(
+    ctx: ShellContext, settings: QuerySettings, name: str, rdtype: int
+) -> QueryResult:
     """Ask the servers in turn until one answers; raises NoAnswerError, or UsageError for a name."""
-    message = query(ctx, way, name, rdtype)
-    wire, tcp, retried = message.to_wire(), way.tcp or rdtype == dns.rdatatype.ANY, False
+    message = query(ctx, settings, name, rdtype)
+    wire, tcp, retried = message.to_wire(), settings.tcp or rdtype == dns.rdatatype.ANY, False
     problems = []
-    for turn in range(way.tries * len(way.servers)):
-        server = way.servers[turn % len(way.servers)]
+    for turn in range(settings.tries * len(settings.servers)):
+        server = settings.servers[turn % len(settings.servers)]
         began = ctx.clock.monotonic()
         try:
-            data = await _exchange(ctx, way, server, wire, tcp=tcp)
+            data = await _exchange(ctx, settings, server, wire, tcp=tcp)
             reply = _parsed(data)
-            if reply.flags & dns.flags.TC and not tcp and not way.ignore:
+            if reply.flags & dns.flags.TC and not tcp and not settings.ignore:
                 tcp = retried = True
-                data = await _exchange(ctx, way, server, wire, tcp=True)
+                data = await _exchange(ctx, settings, server, wire, tcp=True)
                 reply = _parsed(data)
         except (OSError, dns.exception.DNSException) as error:
-            problems.append(f";; communications error to {server}#{way.port}: {_reason(error)}")
+            problems.append(
+                f";; communications error to {server}#{settings.port}: {_reason(error)}"
+            )
             continue
         took = ctx.clock.monotonic() - began
-        return Answer(reply, server, way.port, tcp, took, len(data), retried)
+        return QueryResult(reply, server, settings.port, tcp, took, len(data), retried)
     raise NoAnswerError("\n".join(problems))
 
 
-def query(ctx: ShellContext, way: Way, name: str, rdtype: int) -> dns.message.Message:
+def query(
+    ctx: ShellContext, settings: QuerySettings, name: str, rdtype: int
+) -> dns.message.Message:
     """The message that asks; raises UsageError for a name."""
     try:
         message = dns.message.make_query(
             name,
             dns.rdatatype.RdataType(rdtype),
-            dns.rdataclass.RdataClass(way.rdclass),
+            dns.rdataclass.RdataClass(settings.rdclass),
             id=ctx.rng.getrandbits(16),
         )
     except dns.exception.DNSException as error:
         raise UsageError(f"'{name.rstrip('.')}' is not a legal name ({_why(error)})") from None
-    if not way.recurse:
+    if not settings.recurse:
         message.flags &= ~dns.flags.RD
-    if way.checking_disabled:
+    if settings.checking_disabled:
         message.flags |= dns.flags.CD
-    if way.buffer_size is not None:
-        flags = dns.flags.DO if way.dnssec_ok else 0
-        message.use_edns(0, flags, payload=way.buffer_size)
+    if settings.buffer_size is not None:
+        flags = dns.flags.DO if settings.dnssec_ok else 0
+        message.use_edns(0, flags, payload=settings.buffer_size)
     return message
 
 
-async def _exchange(ctx: ShellContext, way: Way, server: str, wire: bytes, *, tcp: bool) -> bytes:
-    (data,) = await ask(ctx.network, (server, way.port), [wire], tcp=tcp, timeout_s=way.timeout_s)
+async def _exchange(
+    ctx: ShellContext, settings: QuerySettings, server: str, wire: bytes, *, tcp: bool
+) -> bytes:
+    (data,) = await send_queries(
+        ctx.network, (server, settings.port), [wire], tcp=tcp, timeout_s=settings.timeout_s
+    )
     return data
 
 

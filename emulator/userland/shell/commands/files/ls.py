@@ -50,12 +50,12 @@ async def ls(ctx: ShellContext, argv: list[str]) -> int:
         (folders if entry.is_dir and "d" not in flags else files).append(entry)
     blocks = [_listed(ctx, _sorted(files, flags), flags)] if files else []
     titled = len(names) > 1 or "R" in flags
-    for folder in _sorted(folders, flags):
-        for title, entries in _folders(ctx, folder, flags):
+    for directory in _sorted(folders, flags):
+        for title, entries in _directories(ctx, directory, flags):
             head = f"{title}:\n" if titled else ""
             if flags & {"l", "n"}:
-                room = sum(math.ceil(each.size / BLOCK_BYTES) for each in entries)
-                head += f"total {room * BLOCK_BYTES // 1024}\n"
+                total_blocks = sum(math.ceil(each.size / BLOCK_BYTES) for each in entries)
+                head += f"total {total_blocks * BLOCK_BYTES // 1024}\n"
             blocks.append(head + _listed(ctx, entries, flags))
     ctx.out("\n".join(blocks))
     return status
@@ -67,26 +67,26 @@ def _entry(ctx: ShellContext, name: str, path: str) -> _Entry:
     return _Entry(name, path, is_dir, size, ctx.files.mtime(path))
 
 
-def _folders(
-    ctx: ShellContext, folder: _Entry, flags: set[str]
+def _directories(
+    ctx: ShellContext, directory: _Entry, flags: set[str]
 ) -> Iterator[tuple[str, list[_Entry]]]:
     """What is in a directory, and with -R in those below it; dots only with -a or -A."""
     try:
-        names = ctx.files.listdir(folder.path)
+        names = ctx.files.listdir(directory.path)
     except OSError as error:
-        ctx.err(f"ls: cannot open directory '{folder.name}': {os_error_text(error)}\n")
+        ctx.err(f"ls: cannot open directory '{directory.name}': {os_error_text(error)}\n")
         return
     if not flags & {"a", "A"}:
         names = [name for name in names if not name.startswith(".")]
-    found = [_entry(ctx, name, posixpath.join(folder.path, name)) for name in names]
+    found = [_entry(ctx, name, posixpath.join(directory.path, name)) for name in names]
     entries = _sorted(found, flags)
     dots = [".", ".."] if "a" in flags and "A" not in flags else []
-    around = [_entry(ctx, name, posixpath.normpath(f"{folder.path}/{name}")) for name in dots]
-    yield folder.name, [*around, *entries]
+    around = [_entry(ctx, name, posixpath.normpath(f"{directory.path}/{name}")) for name in dots]
+    yield directory.name, [*around, *entries]
     for entry in entries if "R" in flags else ():
         if entry.is_dir:
-            name = posixpath.join(folder.name, entry.name)
-            yield from _folders(ctx, entry._replace(name=name), flags)
+            name = posixpath.join(directory.name, entry.name)
+            yield from _directories(ctx, entry._replace(name=name), flags)
 
 
 def _sorted(entries: Iterable[_Entry], flags: set[str]) -> list[_Entry]:
@@ -111,11 +111,13 @@ def _listed(ctx: ShellContext, entries: list[_Entry], flags: set[str]) -> str:
     ]
     is_busybox = ctx.style == "busybox"
     width = 9 if is_busybox else max(map(len, sizes), default=0)
-    room = [8 if is_busybox else max(map(len, column)) for column in zip(*owners, strict=True)]
+    total_blocks = [
+        8 if is_busybox else max(map(len, column)) for column in zip(*owners, strict=True)
+    ]
     links = "   " if is_busybox else ""
     return "".join(
-        f"{mode_text(ctx, each.path)} {links}{2 if each.is_dir else 1} {user:<{room[0]}} "
-        f"{group:<{room[1]}} {size:>{width}} {_moment(ctx, each.mtime)} {name}\n"
+        f"{mode_text(ctx, each.path)} {links}{2 if each.is_dir else 1} {user:<{total_blocks[0]}} "
+        f"{group:<{total_blocks[1]}} {size:>{width}} {_moment(ctx, each.mtime)} {name}\n"
         for each, name, size, (user, group) in zip(entries, names, sizes, owners, strict=True)
     )
 

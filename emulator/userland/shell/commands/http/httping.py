@@ -52,7 +52,7 @@ async def httping(ctx: ShellContext, argv: list[str]) -> int:
             ctx.out(f"No valid IPv4 or IPv6 address found for {url.host}\n")
             ctx.err(f"Resolving {url.host} failed: Name or service not known\n")
             return 1
-        took = await _ask(ctx, wanted, address, sent)
+        took = await _request(ctx, wanted, address, sent)
         sent += 1
         if took is not None:
             times.append(took)
@@ -108,7 +108,7 @@ def _parse(argv: list[str]) -> _Wanted | None:
     )
 
 
-async def _ask(ctx: ShellContext, wanted: _Wanted, address: str, number: int) -> float | None:
+async def _request(ctx: ShellContext, wanted: _Wanted, address: str, number: int) -> float | None:
     """Send a request and print what became of it; its time in milliseconds, None for no answer."""
     url, began = wanted.url, ctx.clock.monotonic()
     try:

@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import parse
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import (
-    describe_refusal,
+    describe_api_error,
     describe_silence,
 )
 from podwire.emulator.userland.shell.commands.kubectl.core.release import RELEASES
@@ -78,7 +78,7 @@ async def run_kubectl(
     except UsageError as error:
         ctx.err(f"error: {error}\n")
     except ApiError as error:
-        ctx.err(describe_refusal(error))
+        ctx.err(describe_api_error(error))
     except ApiUnreachableError as error:
         ctx.err(describe_silence(error, session.config.server))
     finally:

@@ -54,13 +54,13 @@ async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
 def _set_namespace(kube: Session, obj: Object) -> None:
     """Put an object in the namespace of the command; UsageError if it belongs in another."""
     metadata = obj.setdefault("metadata", {})
-    asked, own = kube.args.text("namespace"), metadata.get("namespace")
-    if asked and own and asked != own:
+    requested, own = kube.args.text("namespace"), metadata.get("namespace")
+    if requested and own and requested != own:
         raise UsageError(
             f'the namespace from the provided object "{own}" does not match the namespace '
-            f"\"{asked}\". You must pass '--namespace={own}' to perform this operation."
+            f"\"{requested}\". You must pass '--namespace={own}' to perform this operation."
         )
-    metadata["namespace"] = str(own or asked or kube.namespace)
+    metadata["namespace"] = str(own or requested or kube.namespace)
 
 
 def _objects(document: Any, file: str) -> list[Object]:

@@ -156,10 +156,10 @@ class Session:
         if body is not None:
             headers["Content-Type"] = content
             data = json.dumps(body).encode()
-        answer = await self.client.raw(method, path, params=params, body=data, headers=headers)
-        if answer.status >= 400:
-            raise status_error(answer.status, answer.body, answer.headers)
-        return json_object(answer.body, method, path)
+        response = await self.client.raw(method, path, params=params, body=data, headers=headers)
+        if response.status >= 400:
+            raise status_error(response.status, response.body, response.headers)
+        return json_object(response.body, method, path)
 
 
 async def lines_of(content: aiohttp.StreamReader) -> AsyncIterator[bytes]:

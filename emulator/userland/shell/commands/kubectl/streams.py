@@ -44,7 +44,7 @@ async def attach(kube: Session, path: str, command: list[str], container: str) -
         socket = await kube.client.web_socket(path, params=params, protocols=PROTOCOLS)
     except aiohttp.WSServerHandshakeError as error:
         # The reason is in the answer's body, which a failed handshake does not keep.
-        raise await _refusal(kube, path, params, error) from None
+        raise await _handshake_error(kube, path, params, error) from None
     # The terminal in the pod repeats what is typed, which the user's side has shown already.
     echo = bytearray()
     feeding = asyncio.create_task(_feed(kube, socket, echo), name="kubectl.stdin")
@@ -96,15 +96,15 @@ async def _raw_terminal(host: Host, socket: aiohttp.ClientWebSocketResponse) -> 
             await sending
 
 
-async def _refusal(
+async def _handshake_error(
     kube: Session, path: str, params: list[tuple[str, str]], error: aiohttp.WSServerHandshakeError
 ) -> ApiError:
     """The error of a refused WebSocket."""
     pod = path.rpartition("/")[0]
-    answer = await kube.client.raw("GET", pod)
-    if answer.status >= 400:
-        return status_error(answer.status, answer.body, answer.headers)
-    statuses = json.loads(answer.body).get("status", {}).get("containerStatuses") or ()
+    response = await kube.client.raw("GET", pod)
+    if response.status >= 400:
+        return status_error(response.status, response.body, response.headers)
+    statuses = json.loads(response.body).get("status", {}).get("containerStatuses") or ()
     names = [each["name"] for each in statuses]
     wanted = dict(params).get("container") or next(iter(names), "")
     if wanted not in names:

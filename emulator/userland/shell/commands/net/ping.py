@@ -319,7 +319,7 @@ class _Session:
             return self._no_route(error)
         self._header()
         if too_long is not None:
-            self._refused(too_long)
+            self._report_rejected(too_long)
         await ctx.stdout.drain()
         limit = options.deadline_s or None
         try:
@@ -374,16 +374,16 @@ class _Session:
             split=self._options.discovery in ("dont", "want"),
         )
 
-    def _refused(self, error: PacketTooLongError) -> None:
+    def _report_rejected(self, error: PacketTooLongError) -> None:
         """The kernel did not send a request that may not be fragmented."""
         self._stats.errors += 1
         if not self._options.quiet:
             self._ctx.err(f"ping: local error: message too long, mtu={error.mtu}\n")
-        self._end_if_answered()
+        self._stop_if_complete()
 
-    def _end_if_answered(self) -> None:
-        answered = self._stats.received + self._stats.errors
-        if self._options.count and answered >= self._options.count:
+    def _stop_if_complete(self) -> None:
+        replies = self._stats.received + self._stats.errors
+        if self._options.count and replies >= self._options.count:
             self._done.set()
 
     async def _send_all(self) -> None:
@@ -397,7 +397,7 @@ class _Session:
             try:
                 self._send(seq & 0xFFFF)
             except PacketTooLongError as error:
-                self._refused(error)
+                self._report_rejected(error)
             except OSError as error:
                 self._ctx.err(f"ping: sendmsg: {os_error_text(error)}\n")
         wait = options.timeout_s or LAST_ANSWER_WAIT_S
@@ -408,32 +408,32 @@ class _Session:
 
     async def _receive(self) -> None:
         while True:
-            answer = await self._sock.receive()
-            self._note(answer)
+            reply = await self._sock.receive()
+            self._note(reply)
             await self._ctx.stdout.drain()
-            self._end_if_answered()
+            self._stop_if_complete()
 
     async def _watch_interrupt(self) -> None:
         await self._ctx.interrupt.wait()
         self._done.set()
 
-    def _note(self, answer: EchoResponse) -> None:
-        source = format_ip(answer.source)
-        if answer.icmp_type != 0:
+    def _note(self, reply: EchoResponse) -> None:
+        source = format_ip(reply.source)
+        if reply.icmp_type != 0:
             self._stats.errors += 1
             if not self._options.quiet and not self._busybox:
-                text = _ERRORS.get((answer.icmp_type, answer.code))
-                if (answer.icmp_type, answer.code) == (3, 4):
-                    text = f"Frag needed and DF set (mtu = {answer.mtu})"
-                text = text or f"Bad ICMP type: {answer.icmp_type}"
-                self._ctx.out(f"From {source} icmp_seq={answer.seq} {text}\n")
+                text = _ERRORS.get((reply.icmp_type, reply.code))
+                if (reply.icmp_type, reply.code) == (3, 4):
+                    text = f"Frag needed and DF set (mtu = {reply.mtu})"
+                text = text or f"Bad ICMP type: {reply.icmp_type}"
+                self._ctx.out(f"From {source} icmp_seq={reply.seq} {text}\n")
             return
-        sent_at = self._sent_at.get(answer.seq)
+        sent_at = self._sent_at.get(reply.seq)
         if sent_at is None:
             return
         rtt_ms = (self._ctx.clock.monotonic() - self._sock.waited_s - sent_at) * 1000
-        duplicate = " (DUP!)" if answer.seq in self._replied else ""
-        self._replied.add(answer.seq)
+        duplicate = " (DUP!)" if reply.seq in self._replied else ""
+        self._replied.add(reply.seq)
         if duplicate:
             self._stats.duplicates += 1
         else:
@@ -442,12 +442,12 @@ class _Session:
             return
         if self._busybox:
             self._ctx.out(
-                f"{answer.size} bytes from {source}: seq={answer.seq - 1} ttl={answer.ttl} "
+                f"{reply.size} bytes from {source}: seq={reply.seq - 1} ttl={reply.ttl} "
                 f"time={rtt_ms:.3f} ms{duplicate}\n"
             )
         else:
             self._ctx.out(
-                f"{answer.size} bytes from {source}: icmp_seq={answer.seq} ttl={answer.ttl} "
+                f"{reply.size} bytes from {source}: icmp_seq={reply.seq} ttl={reply.ttl} "
                 f"time={format_ms(rtt_ms)} ms{duplicate}\n"
             )
 

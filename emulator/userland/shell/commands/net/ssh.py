@@ -92,16 +92,18 @@ class _Session:
             key = ctx.files.read(f"{ctx.env.get('HOME', '/root')}/{KEY_FILE}").decode().strip()
         except OSError:
             key = ""
-        asks = ctx.send_prompt is not None
+        can_prompt = ctx.send_prompt is not None
         self._tasks = [
-            asyncio.create_task(self._read_lines() if asks else self._read(), name="ssh.input"),
+            asyncio.create_task(
+                self._read_lines() if can_prompt else self._read(), name="ssh.input"
+            ),
             asyncio.create_task(self._pass_signals(), name="ssh.signals"),
         ]
         stream = client.exec(
             ["sh", "-c", " ".join(command)] if command else ["sh"],
             self._feed(),
             key=key,
-            prompts=asks,
+            prompts=can_prompt,
             edits=ctx.edit is not None,
         )
         status = 0

@@ -108,7 +108,7 @@ class _Capture:
             return ctx.kernel.capture(ctx.ns, device, sink)
 
         is_ethernet = {each: ctx.ns.devices[each].ethernet for each in names}
-        self._say_where(name, all(is_ethernet.values()))
+        self._print_banner(name, all(is_ethernet.values()))
         handles = [listen(each) for each in names]
         interrupted = asyncio.create_task(ctx.interrupt.wait(), name="tcpdump.interrupt")
         getting: asyncio.Task[_Caught] | None = None
@@ -138,7 +138,7 @@ class _Capture:
             )
         return 0
 
-    def _say_where(self, name: str, ethernet: bool) -> None:
+    def _print_banner(self, name: str, ethernet: bool) -> None:
         kind = "EN10MB (Ethernet)" if ethernet else "RAW (Raw IP)"
         if name == "any":
             kind = "LINUX_SLL2 (Linux cooked v2)"

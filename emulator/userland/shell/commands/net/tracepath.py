@@ -31,18 +31,18 @@ async def tracepath(ctx: ShellContext, argv: list[str]) -> int:
     ctx.out(f" 1?: [LOCALHOST]{'':22}pmtu {mtu}\n")
     for ttl in range(1, options.max_ttl + 1):
         try:
-            answer = await prober.probe(ttl, ttl)
+            reply = await prober.probe(ttl, ttl)
         except OSError as error:
             ctx.err(f"tracepath: {os_error_text(error)}\n")
             return 1
-        if answer is None:
+        if reply is None:
             ctx.out(f"{ttl:2d}:  no reply\n")
             continue
-        source = format_ip(answer.source)
-        reached = " reached" if answer.final and not answer.mark else ""
-        ctx.out(f"{ttl:2d}:  {source:<45} {answer.rtt_ms:.3f}ms {answer.mark}{reached}".rstrip())
+        source = format_ip(reply.source)
+        reached = " reached" if reply.final and not reply.mark else ""
+        ctx.out(f"{ttl:2d}:  {source:<45} {reply.rtt_ms:.3f}ms {reply.mark}{reached}".rstrip())
         ctx.out("\n")
-        if answer.final:
+        if reply.final:
             ctx.out(f"     Resume: pmtu {mtu} hops {ttl} back {ttl} \n")
             return 0
     ctx.out(f"     Too many hops: pmtu {mtu}\n     Resume: pmtu {mtu} \n")

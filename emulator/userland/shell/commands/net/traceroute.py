@@ -44,7 +44,7 @@ class Options:
     icmp: bool = False
 
 
-class Answer(NamedTuple):
+class Reply(NamedTuple):
     """The answer to one probe; ``mark`` is ``!H`` etc., ``final`` means that the trace ends."""
 
     source: int
@@ -58,7 +58,7 @@ class Hop:
     """The answers for one TTL, in the order of the probes; None for a probe without an answer."""
 
     ttl: int
-    answers: list[Answer | None] = field(default_factory=list)
+    answers: list[Reply | None] = field(default_factory=list)
 
 
 def parse_options(argv: list[str]) -> Options:
@@ -110,17 +110,17 @@ def render_hop(hop: Hop, names: dict[int, str]) -> str:
     """The line of one hop; ``names`` maps addresses to names, if empty only addresses are shown."""
     line = f"{hop.ttl:2d} "
     shown = None
-    for answer in hop.answers:
-        if answer is None:
+    for reply in hop.answers:
+        if reply is None:
             line += " *"
             continue
-        if answer.source != shown:
-            shown = answer.source
-            text = format_ip(answer.source)
-            line += f" {names.get(answer.source, text)} ({text})" if names else f" {text}"
-        line += f"  {answer.rtt_ms:.3f} ms"
-        if answer.mark:
-            line += f" {answer.mark}"
+        if reply.source != shown:
+            shown = reply.source
+            text = format_ip(reply.source)
+            line += f" {names.get(reply.source, text)} ({text})" if names else f" {text}"
+        line += f"  {reply.rtt_ms:.3f} ms"
+        if reply.mark:
+            line += f" {reply.mark}"
     return line + "\n"
 
 
@@ -133,24 +133,24 @@ class Prober:
         self._address = address
         self._slots = asyncio.Semaphore(SIMULTANEOUS)
 
-    async def probe(self, ttl: int, number: int) -> Answer | None:
+    async def probe(self, ttl: int, number: int) -> Reply | None:
         async with self._slots:
             if self._options.icmp:
                 return await self._echo(ttl, number)
             return await self._datagram(ttl, number)
 
-    async def _echo(self, ttl: int, number: int) -> Answer | None:
+    async def _echo(self, ttl: int, number: int) -> Reply | None:
         result = await self._ctx.network.ping(
             self._address, seq=number + 1, ttl=ttl, timeout=self._options.wait_s
         )
         if result is None:
             return None
-        answer = result.answer
-        final = answer.icmp_type != 11
-        mark = _MARKS.get(answer.code, "") if answer.icmp_type == 3 else ""
-        return Answer(answer.source, result.rtt_s * 1000, mark, final)
+        reply = result.answer
+        final = reply.icmp_type != 11
+        mark = _MARKS.get(reply.code, "") if reply.icmp_type == 3 else ""
+        return Reply(reply.source, result.rtt_s * 1000, mark, final)
 
-    async def _datagram(self, ttl: int, number: int) -> Answer | None:
+    async def _datagram(self, ttl: int, number: int) -> Reply | None:
         clock = self._ctx.clock
         remote = Endpoint(parse_ip(self._address), self._options.port + number & 0xFFFF)
         sock = self._ctx.network.sockets.udp_bind(0, 0)
@@ -169,9 +169,9 @@ class Prober:
                         report = sock.reports.popleft()
                         final = report.icmp_type == 3
                         mark = _MARKS.get(report.code, "") if final else ""
-                        return Answer(report.reporter, took, mark, final)
+                        return Reply(report.reporter, took, mark, final)
                     if (datagram := sock.receive()) is not None:
-                        return Answer(datagram.source.ip, took, "", final=True)
+                        return Reply(datagram.source.ip, took, "", final=True)
         except TimeoutError:
             return None
         finally:
@@ -219,7 +219,7 @@ async def traceroute(ctx: ShellContext, argv: list[str]) -> int:
 
 def _start(
     group: asyncio.TaskGroup, prober: Prober, options: Options
-) -> list[list[asyncio.Task[Answer | None]]]:
+) -> list[list[asyncio.Task[Reply | None]]]:
     rows = []
     number = 0
     for ttl in range(options.first_ttl, options.max_ttl + 1):
@@ -232,7 +232,7 @@ def _start(
 
 
 async def _print_hops(
-    ctx: ShellContext, options: Options, rows: list[list[asyncio.Task[Answer | None]]]
+    ctx: ShellContext, options: Options, rows: list[list[asyncio.Task[Reply | None]]]
 ) -> None:
     names = {} if options.numeric else _names(ctx)
     for ttl, row in enumerate(rows, options.first_ttl):
@@ -244,7 +244,7 @@ async def _print_hops(
             shown = names or {-1: ""}
         ctx.out(render_hop(hop, shown))
         await ctx.stdout.drain()
-        if any(answer is not None and answer.final for answer in hop.answers):
+        if any(reply is not None and reply.final for reply in hop.answers):
             return
         if ctx.interrupt.is_set():
             return

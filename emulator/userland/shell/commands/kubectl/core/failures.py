@@ -15,7 +15,7 @@ _REASONS: Final = {
 }
 
 
-def describe_refusal(error: ApiError, doing: str = "") -> str:
+def describe_api_error(error: ApiError, doing: str = "") -> str:
     """The lines for a failure Status; ``doing`` is such as ``error when creating "web.yaml"``."""
     details = error.details
     before = f"{doing}: " if doing else ""

@@ -56,14 +56,16 @@ def read(texts: Mapping[str, str], read_file: Read) -> dict[str, Any]:
     return merged
 
 
-def _embed(section: dict[str, Any], folder: str, read_file: Read) -> None:
+def _embed(section: dict[str, Any], directory: str, read_file: Read) -> None:
     """Put the content of the machine's files in the place of their names."""
     for field in _FILES:
         if name := section.pop(field, None):
-            data = _content(posixpath.join(folder, str(name)), read_file)
+            data = _content(posixpath.join(directory, str(name)), read_file)
             section.setdefault(f"{field}-data", base64.b64encode(data).decode())
     if name := section.pop("tokenFile", None):
-        section["token"] = _content(posixpath.join(folder, str(name)), read_file).decode().strip()
+        section["token"] = (
+            _content(posixpath.join(directory, str(name)), read_file).decode().strip()
+        )
 
 
 def _content(path: str, read_file: Read) -> bytes:

@@ -9,7 +9,7 @@ from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.rest import PATCH_TYPES
 from podwire.emulator.userland.shell.commands.kubectl.core import applying, output
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
-from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.verbs.create import send
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, OUTPUT, SWITCH, Verb
@@ -50,7 +50,7 @@ async def apply(kube: Session) -> int:
             doing = f'error when applying patch to "{file}"'
             await _change(kube, kind, obj, live)
         except ApiError as error:
-            kube.ctx.err(describe_refusal(error, doing))
+            kube.ctx.err(describe_api_error(error, doing))
             status = 1
     return status
 

@@ -92,7 +92,7 @@ def _change(
         path = next(iter(files), path)
         document = files.get(path, document)
         document["current-context"] = name
-        said = f'Switched to context "{name}".'
+        message = f'Switched to context "{name}".'
     else:
         fields = {field: kube.args.text(field) for field in ("namespace", "cluster", "user")
                   if field in kube.args.options}  # fmt: skip
@@ -103,9 +103,9 @@ def _change(
                 break
         else:
             listed.append({"name": name, "context": fields})
-        said = f'Context "{name}" {"modified" if name in contexts else "created"}.'
+        message = f'Context "{name}" {"modified" if name in contexts else "created"}.'
     kube.ctx.files.write(path, to_yaml(document, kube.release).encode())
-    kube.ctx.out(f"{said}\n")
+    kube.ctx.out(f"{message}\n")
 
 
 def _without_secrets(value: Any) -> Any:

@@ -8,7 +8,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.userland.shell.commands.kubectl.core import applying, made, output
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
-from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import of_object
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, OUTPUT, SWITCH, Verb
@@ -27,7 +27,7 @@ async def create(kube: Session) -> int:
             try:
                 await send(kube, kind, obj, "created")
             except ApiError as error:
-                kube.ctx.err(describe_refusal(error, f'error when creating "{file}"'))
+                kube.ctx.err(describe_api_error(error, f'error when creating "{file}"'))
                 status = 1
         return status
     if not kube.args.words:

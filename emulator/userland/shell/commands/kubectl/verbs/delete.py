@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
-from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.output import name_line
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
@@ -45,10 +45,10 @@ async def delete(kube: Session) -> int:
             obj = await kube.request("DELETE", path, body=_options(kube))
         except ApiError as error:
             if not (error.is_not_found and args.on("ignore-not-found")):
-                kube.ctx.err(describe_refusal(error))
+                kube.ctx.err(describe_api_error(error))
                 status = 1
             continue
-        _say(kube, kind, namespace, name)
+        _report(kube, kind, namespace, name)
         uid = (obj.get("metadata") or {}).get("uid") or (obj.get("details") or {}).get("uid")
         deleted.append((path, uid or ""))
     if args.on("wait", default=kube.release.waits_for_deletion):
@@ -65,7 +65,7 @@ async def delete(kube: Session) -> int:
     return status
 
 
-def _say(kube: Session, kind: Kind, namespace: str, name: str) -> None:
+def _report(kube: Session, kind: Kind, namespace: str, name: str) -> None:
     if kube.args.text("output") == "name":
         kube.ctx.out(name_line(kind, name, kube.release))
         return

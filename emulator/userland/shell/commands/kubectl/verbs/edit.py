@@ -13,7 +13,7 @@ from podwire.emulator.userland.shell.commands.kubectl.core.documents import (
     to_yaml,
     without_managed_fields,
 )
-from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.objects import read_selected
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import FILES, Verb
 
@@ -67,7 +67,7 @@ async def _edit(kube: Session, kind: Kind, obj: Object) -> bool:
         except UsageError as error:
             complaint = _commented(str(error))
         except ApiError as error:
-            complaint = _commented(describe_refusal(error))
+            complaint = _commented(describe_api_error(error))
         else:
             kube.ctx.out(kube.release.done(kind.shown, name, "edited"))
             return True

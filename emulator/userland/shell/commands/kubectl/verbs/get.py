@@ -11,7 +11,7 @@ from podwire.emulator.kube.client.responses import watch_event
 from podwire.emulator.userland.shell.commands.kubectl.core import output, tables
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.documents import exported
-from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.session import lines_of
@@ -81,7 +81,7 @@ def _report(kube: Session, error: ApiError) -> int:
     """Print why a named object cannot be read, and return the exit status."""
     if error.is_not_found and kube.args.on("ignore-not-found"):
         return 0
-    kube.ctx.err(describe_refusal(error))
+    kube.ctx.err(describe_api_error(error))
     return 1
 
 
@@ -149,10 +149,10 @@ class _Tables:
                 version = (document.get("metadata") or {}).get("resourceVersion", "")
                 await self._watch(selection, table, version)
         if not self._printed and not status and not kube.args.on("ignore-not-found"):
-            self._say_nothing_found()
+            self._report_nothing_found()
         return status
 
-    def _say_nothing_found(self) -> None:
+    def _report_nothing_found(self) -> None:
         kube = self._kube
         namespaced = any(selection.kind.resource.namespaced for selection in self._selections)
         if kube.release.is_current and namespaced and kube.namespace:

@@ -54,15 +54,15 @@ async def _status(kube: Session, kind: Kind, obj: Object) -> int:
     """Say what is missing, each time that changes, until the rollout is complete."""
     limit = parse_duration_s(kube.args.text("timeout") or "0")
     path = kind.resource.path(obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
-    said = ""
+    message = ""
     try:
         async with asyncio.timeout(limit or None):
             while True:
                 text, is_done = rollouts.progress(kind.resource.kind, obj)
-                if text != said:
+                if text != message:
                     kube.ctx.out(text + "\n")
                     await kube.ctx.stdout.drain()
-                    said = text
+                    message = text
                 if is_done or not kube.args.on("watch", default=True):
                     return 0
                 await asyncio.sleep(POLL_S)

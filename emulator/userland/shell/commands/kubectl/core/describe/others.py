@@ -15,13 +15,13 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 _ACRONYMS: Final = ("API", "URL", "UID", "OSB", "GUID")
-_TOLD: Final = ("name", "namespace", "labels", "annotations", "managedFields")
+_DESCRIBED: Final = ("name", "namespace", "labels", "annotations", "managedFields")
 
 
 def describe_any(lines: Lines, obj: Object, related: Related) -> None:
     """Any object."""
     lines.heading(obj)
-    metadata = {name: value for name, value in obj["metadata"].items() if name not in _TOLD}
+    metadata = {name: value for name, value in obj["metadata"].items() if name not in _DESCRIBED}
     _tree(lines, {**obj, "metadata": metadata}, 0)
     describe_events(lines, related)
 

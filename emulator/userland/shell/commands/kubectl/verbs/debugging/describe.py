@@ -19,7 +19,7 @@ from podwire.emulator.kube.client.resource import (
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.table import describe
 from podwire.emulator.userland.shell.commands.kubectl.core.describe.text import Related
-from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_refusal
+from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import Selection
 from podwire.emulator.userland.shell.commands.kubectl.manifests import read_objects
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import (
@@ -55,7 +55,7 @@ async def run(kube: Session) -> int:
                 obj = await kube.request("GET", kind.resource.path(kube.namespace, name))
                 found.append((kind, obj))
             except ApiError as error:
-                kube.ctx.err(describe_refusal(error))
+                kube.ctx.err(describe_api_error(error))
                 status = 1
         if not names:
             selector = ",".join(args.all("selector"))

@@ -52,20 +52,20 @@ async def proxy(kube: Session) -> int:
         body = request.content if request.body_exists else None
         url = config.server + request.raw_path
         try:
-            answer = await session.request(
+            reply = await session.request(
                 request.method, url, headers=headers, data=body, allow_redirects=False
             )
         except (aiohttp.ClientError, OSError) as error:
             return web.Response(status=502, text=f"{error}\n")
-        async with answer:
+        async with reply:
             found = {
                 name: value
-                for name, value in answer.headers.items()
+                for name, value in reply.headers.items()
                 if name.lower() not in _OWN_HEADERS
             }
-            response = web.StreamResponse(status=answer.status, headers=found)
+            response = web.StreamResponse(status=reply.status, headers=found)
             await response.prepare(request)
-            async for data in answer.content.iter_any():
+            async for data in reply.content.iter_any():
                 await response.write(data)
             await response.write_eof()
         return response
@@ -74,8 +74,8 @@ async def proxy(kube: Session) -> int:
     await runner.setup()
     try:
         # A browser outside reaches the machine at its own address, not at its loopback's.
-        outside = ctx.env.get(BROWSER_HOST) if kube.host is None else None
-        host = kube.args.text("address") or ("0.0.0.0" if outside else "127.0.0.1")
+        browser_host = ctx.env.get(BROWSER_HOST) if kube.host is None else None
+        host = kube.args.text("address") or ("0.0.0.0" if browser_host else "127.0.0.1")
         site = StackSite(runner, ctx.network, host, port)
         try:
             await site.start()
@@ -83,8 +83,8 @@ async def proxy(kube: Session) -> int:
             text = f"listen tcp 127.0.0.1:{port}: bind: {os_error_text(error).lower()}"
             raise UsageError(text) from None
         ctx.out(f"Starting to serve on 127.0.0.1:{site.port}\n")
-        if outside:
-            ctx.out(f"(in a browser: http://{outside}:{site.port}/)\n")
+        if browser_host:
+            ctx.out(f"(in a browser: http://{browser_host}:{site.port}/)\n")
         await ctx.stdout.drain()
         await asyncio.Event().wait()
     finally:
