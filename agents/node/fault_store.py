@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.node.core.fault_state import faults_message
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -13,6 +13,7 @@ from podwire.emulator.net.faults import pod_links
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
+    from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.net.faults import Fault
 
@@ -41,15 +42,15 @@ class FaultStore(Protocol):
 
 
 async def broadcast(
-    store: FaultStore, message: dict[str, Any], *, skip: str = "", silent: Collection[str] = ()
-) -> list[Any]:
+    store: FaultStore, message: FaultMessage, *, skip: str = "", silent: Collection[str] = ()
+) -> list[PodReport]:
     """Send a message to all receivers but ``skip``, and return the reports that arrive in time.
 
     A suspended process gets the message when it resumes; no response is expected from the addresses
     in ``silent``.  Raises UsageError if a receiver rejects the message.
     """
 
-    async def send(address: str) -> list[Any]:
+    async def send(address: str) -> list[PodReport]:
         is_connected = False
         try:
             async with (

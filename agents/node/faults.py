@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
+    from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -64,7 +65,7 @@ class NodeFaults:
             self._set_members(self._report.members)
             await self._announce()
 
-    async def set_faults(self, call: Call) -> list[dict[str, Any]]:
+    async def set_faults(self, call: Call) -> list[PodReport]:
         """Apply a message (see ``core/fault_state.py``), and return this node's report."""
         self._receive(call.param("message", dict))
         return [self._report.to_json()] if self._report.version else []
@@ -107,7 +108,7 @@ class NodeFaults:
             except PodwireError as error:
                 self._env.log.error("cannot report the pods with faults: %s", error)
 
-    def _receive(self, message: Mapping[str, Any]) -> None:
+    def _receive(self, message: FaultMessage) -> None:
         state, kernel = self._state, self._kernel
         state.merge(message)
         joined = {name: each.machine for name, each in state.reports.items() if each.machine}

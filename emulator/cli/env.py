@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
@@ -13,6 +13,8 @@ from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Mapping
+
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # Clients use only the first of the two that is set: curl and Python prefer the lower-case name, Go
 # the other.
@@ -32,7 +34,7 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
-def client_environment(status: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, str]:
+def client_environment(status: ClusterStatus, environ: Mapping[str, str]) -> dict[str, str]:
     """The variables with which clients reach the cluster.
 
     ``status`` is the cluster's; ``environ`` is the current environment, whose ``no_proxy`` and
@@ -47,7 +49,7 @@ def client_environment(status: Mapping[str, Any], environ: Mapping[str, str]) ->
     # No password: etcdctl asks for it.
     for name in ("user", "cacert", "cert", "key"):
         if value := etcd.get(name):
-            variables[f"ETCDCTL_{name.upper()}"] = value
+            variables[f"ETCDCTL_{name.upper()}"] = str(value)
     hosts = _hosts(status)
     for name, other in (NO_PROXY_NAMES, NO_PROXY_NAMES[::-1]):
         variables[name] = without_proxy(environ.get(name) or environ.get(other, ""), hosts)
@@ -67,7 +69,7 @@ def without_proxy(value: str, hosts: Iterable[str]) -> str:
     return ",".join(filter(None, [value.rstrip(", "), *missing]))
 
 
-def _hosts(status: Mapping[str, Any]) -> list[str]:
+def _hosts(status: ClusterStatus) -> list[str]:
     """The real addresses of etcd, the API server, and the nodes' kubelets and NodePorts."""
     urls = [*status["etcd"]["endpoints"], status["controlplane"]["server"]]
     # etcd endpoints may have no scheme: "127.0.0.1:2379".

@@ -34,4 +34,4 @@ class _Cluster:
         self.name: str = args.name
 
     async def status(self) -> dict[str, Any]:
-        return await fetch_status(self._args)
+        return dict(await fetch_status(self._args))

@@ -11,6 +11,8 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Coroutine
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+
 T = TypeVar("T")
 
 
@@ -19,7 +21,7 @@ def add_name_option(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name", default="podwire", help="name of the cluster (default: podwire)")
 
 
-async def fetch_status(args: argparse.Namespace) -> dict[str, Any]:
+async def fetch_status(args: argparse.Namespace) -> ClusterStatus:
     """The status of the cluster that was named; see ``cluster/client/status.py``."""
     return await status.fetch_status(args.name)
 

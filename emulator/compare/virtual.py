@@ -9,7 +9,7 @@ import asyncio
 import shutil
 import tempfile
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NoReturn, cast
+from typing import TYPE_CHECKING, Final, NoReturn, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.faults.injector import Injector
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode
     from podwire.emulator.compare.scenario import Pace, Values
     from podwire.emulator.compare.variants import Variant
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.sim.world import World
 
 # A node starts in milliseconds, but takes longer in a large cluster or on lossy links.
@@ -101,7 +102,7 @@ class _NetworkNodes(Machines):
     async def stop(self) -> None:
         shutil.rmtree(self._root, ignore_errors=True)  # the hosts end with the world
 
-    async def status(self) -> dict[str, Any]:
+    async def status(self) -> ClusterStatus:
         return self.initial_status
 
     def client(self) -> RestClient:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
+    from podwire.emulator.host.control.supervisor_messages import ComponentStatus
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.testing.cluster import Cluster
 
@@ -85,7 +86,7 @@ def _last(events: list[Object]) -> list[str]:
     ]
 
 
-async def _drops(node: Object) -> list[str]:
+async def _drops(node: ComponentStatus) -> list[str]:
     async with NodeClient(node["control"]) as client:
         answer = await client.status()
     found = [f"{node['name']}: {count} × {cause}" for cause, count in answer["drops"].items()]

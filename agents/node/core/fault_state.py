@@ -29,6 +29,7 @@ from podwire.emulator.net.topology import ActiveFault
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
+    from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.net.faults import Fault
 
 MAX_PARSED_SELECTORS: Final = 256
@@ -82,15 +83,20 @@ class Report(NamedTuple):
     members: tuple[Member, ...] = ()
     machine: dict[str, Any] | None = None
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self) -> PodReport:
         members = [
-            [address, pod, [[each.kind, each.name, each.namespace] for each in targets]]
+            (address, pod, [(each.kind, each.name, each.namespace) for each in targets])
             for address, pod, targets in self.members
         ]
-        return {**self._asdict(), "members": members}
+        return {
+            "name": self.name,
+            "version": self.version,
+            "members": members,
+            "machine": self.machine,
+        }
 
     @classmethod
-    def from_json(cls, value: Mapping[str, Any]) -> Report:
+    def from_json(cls, value: PodReport) -> Report:
         members = tuple(
             Member(address, pod, tuple(Target(*each) for each in targets))
             for address, pod, targets in value["members"]
@@ -98,7 +104,7 @@ class Report(NamedTuple):
         return cls(value["name"], value["version"], members, value["machine"])
 
 
-def faults_message(version: float, faults: Iterable[Fault]) -> dict[str, Any]:
+def faults_message(version: float, faults: Iterable[Fault]) -> FaultMessage:
     """Return the message that replaces the list of faults."""
     return {"version": version, "faults": [*map(to_json, faults)]}
 
@@ -111,7 +117,7 @@ class FaultState:
         self.faults: tuple[Fault, ...] = ()
         self.reports: dict[str, Report] = {}
 
-    def merge(self, message: Mapping[str, Any]) -> None:
+    def merge(self, message: FaultMessage) -> None:
         """Take what is new in a message; raises UsageError."""
         if "faults" in message and message["version"] >= self._version:
             self._version, self.faults = message["version"], from_json(message["faults"])

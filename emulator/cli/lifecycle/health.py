@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import ssl
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
 from podwire.emulator.base.errors import PodwireError
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from pathlib import Path
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+
 # An answer takes milliseconds, but some seconds if there are more busy processes than cores.
 ANSWER_TIMEOUT_S: Final = 4.0
 # What a client of gRPC begins with: the preface and empty SETTINGS (RFC 9113 section 3.4).  For
@@ -30,7 +32,7 @@ MIN_FREE_BYTES: Final = 256 * 1024
 _NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_services")
 
 
-async def check_health(roles: Iterable[dict[str, Any]]) -> None:
+async def check_health(roles: Iterable[ComponentStatus]) -> None:
     """Probe all ready roles at once and set their ``responding`` and ``ready``.
 
     ``roles`` are entries of the supervisor's status.  A node is probed at its ``control`` socket,
@@ -41,16 +43,17 @@ async def check_health(roles: Iterable[dict[str, Any]]) -> None:
     answers = await asyncio.gather(*map(_probe, ready))
     for role, answer in zip(ready, answers, strict=True):
         role["responding"] = role["ready"] = answer is not None
-        role |= {key: value for key, value in (answer or {}).items() if key in _NODE_FIELDS}
+        copied = {key: value for key, value in (answer or {}).items() if key in _NODE_FIELDS}
+        role |= cast("ComponentStatus", copied)
 
 
-async def check_etcd_writes(etcd: dict[str, Any], control: Path) -> None:
+async def check_etcd_writes(etcd: ComponentStatus, control: Path) -> None:
     """Give a responding etcd its ``faults``; with one it rejects writes, and is not ready."""
     if etcd.get("responding") and (faults := await _etcd_faults(control)) is not None:
         etcd["faults"], etcd["ready"] = faults, not faults
 
 
-async def write_fault(status: dict[str, Any]) -> str:
+async def write_fault(status: ClusterStatus) -> str:
     """Why the cluster cannot store changes (a full disk, an etcd alarm); "" if it can."""
     faults = None
     if status["etcd"].get("ready"):
@@ -84,7 +87,7 @@ def disk_faults(directory: str) -> list[str]:
     return []
 
 
-async def _probe(role: dict[str, Any]) -> Mapping[str, object] | None:
+async def _probe(role: ComponentStatus) -> Mapping[str, object] | None:
     """The status a node reports, empty for other roles; None if the role does not answer."""
     answer: Mapping[str, object] = {}
     try:

@@ -20,6 +20,7 @@ from podwire.emulator.net.faults import ProcessFault, machine, machine_links
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor import SupervisorClient
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
 
@@ -101,7 +102,7 @@ async def _add(args: argparse.Namespace) -> int:
 
 
 async def _join(
-    supervisor: SupervisorClient, status: Object, name: str, ip: str, following: list[str]
+    supervisor: SupervisorClient, status: ClusterStatus, name: str, ip: str, following: list[str]
 ) -> str:
     """Add a node and return its name; raises PodwireError as soon as it cannot become ready."""
     call = asyncio.create_task(supervisor.add_node(name, ip, following), name="nodes.add")
@@ -122,7 +123,7 @@ async def _join(
 
 
 def _describe_failed_addition(
-    before: Object, after: Object, wanted: str, following: list[str]
+    before: ClusterStatus, after: ClusterStatus, wanted: str, following: list[str]
 ) -> str:
     """Say whether the node that failed to join remains, and which nodes were not added."""
     known = {node["name"] for node in before["nodes"]}
@@ -192,13 +193,13 @@ async def _remove(args: argparse.Namespace) -> int:
     return 0
 
 
-def _is_dead(status: Object, name: str) -> bool:
+def _is_dead(status: ClusterStatus, name: str) -> bool:
     """Whether a node has crashed or is powered off: its pods will never run again."""
     faults = [node["fault"] for node in status["nodes"] if node["name"] == name]
     return any(fault and not ProcessFault(fault).keeps_state for fault in faults)
 
 
-def _why_unreachable(status: Object, name: str) -> str:
+def _why_unreachable(status: ClusterStatus, name: str) -> str:
     """Why a node whose pods may still run cannot report to the API server; "" if it can."""
     node = next((each for each in status["nodes"] if each["name"] == name), None)
     if node is None or _is_dead(status, name):

@@ -10,7 +10,7 @@ import contextlib
 import datetime
 import json
 import sys
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
@@ -28,6 +28,8 @@ from podwire.emulator.net.topology import Topology
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable, Iterator
+
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
 
 # The Service of cluster DNS, unless a user's took its place.
@@ -91,7 +93,7 @@ async def _watch(args: argparse.Namespace) -> int:
     return 0
 
 
-async def _status(args: argparse.Namespace) -> dict[str, Any]:
+async def _status(args: argparse.Namespace) -> ClusterStatus:
     status = await fetch_status(args)
     # Without a supervisor, the status was just made from the answers of the roles.
     if status["supervisor"] is not None:
@@ -106,13 +108,13 @@ async def _status(args: argparse.Namespace) -> dict[str, Any]:
     return status
 
 
-def _ready(entry: dict[str, Any]) -> str:
+def _ready(entry: ComponentStatus) -> str:
     if not entry.get("responding", True):
         return "not responding"
     return "yes" if entry["ready"] else "no"
 
 
-def _role(roles: list[dict[str, Any]], name: str) -> dict[str, Any]:
+def _role(roles: list[ComponentStatus], name: str) -> ComponentStatus:
     for entry in roles:
         if entry["name"] == name:
             return entry
@@ -120,7 +122,7 @@ def _role(roles: list[dict[str, Any]], name: str) -> dict[str, Any]:
     raise UsageError(f"unknown component {name!r} (available: {known})")
 
 
-def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
+def _print_table(status: ClusterStatus, roles: list[ComponentStatus]) -> None:
     from rich.console import Console
     from rich.table import Table
 
@@ -157,7 +159,7 @@ def _print_table(status: dict[str, Any], roles: list[dict[str, Any]]) -> None:
         print(line)
 
 
-def _network(topology: Topology, status: dict[str, Any]) -> Iterator[str]:
+def _network(topology: Topology, status: ClusterStatus) -> Iterator[str]:
     """Describe the parts of the topology that the table lacks: links and the laptop."""
     for link in topology.links:
         yield f"latency between {', '.join(link.ends)}: {link.delay_s * 1000:g} ms each way"
@@ -167,7 +169,7 @@ def _network(topology: Topology, status: dict[str, Any]) -> Iterator[str]:
             yield f"{machine.name}: {format_ip(machine.ip)}, {machine.state}"
 
 
-def _external_services(roles: Iterable[dict[str, Any]]) -> Iterator[str]:
+def _external_services(roles: Iterable[ComponentStatus]) -> Iterator[str]:
     """How programs on this machine reach Services at nodes' and load balancers' addresses."""
     balanced: set[tuple[str, str, int]] = set()
     for node in roles:
@@ -184,10 +186,10 @@ def _external_services(roles: Iterable[dict[str, Any]]) -> Iterator[str]:
                 yield f"Service {each['service']} at {ip}:{each['port']}: {where}"
 
 
-def _lifetime(status: dict[str, Any]) -> Iterator[str]:
+def _lifetime(status: ClusterStatus) -> Iterator[str]:
     """When the cluster will stop by itself (``--ttl``, ``--with-parent``)."""
-    if status.get("ends_at"):
-        ends_at = datetime.datetime.fromisoformat(status["ends_at"])
+    if deadline := status.get("ends_at"):
+        ends_at = datetime.datetime.fromisoformat(deadline)
         left = human_duration((ends_at - datetime.datetime.now(datetime.UTC)).total_seconds())
         yield f"stops at: {ends_at.astimezone():%Y-%m-%d %H:%M:%S}, in {left}"
     if status.get("ends_with_pid"):

@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.caller import Caller
     from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # How often new log lines are printed in the foreground, and how many at once: a person must be able
 # to follow them, even if a hundred nodes log at the same time.
@@ -274,7 +275,7 @@ def run_cluster(
 
     going_down = threading.Event()
 
-    def on_up(_: dict[str, Any]) -> None:
+    def on_up(_: ClusterStatus) -> None:
         progress.finish()
         print(_next_steps(plan, lifetime, time.monotonic() - started_at))
         print("Press Ctrl-C to stop and remove the cluster.", flush=True)
@@ -469,7 +470,7 @@ def _supervise_here(
     streams = [os.dup(number) for number in (STDOUT, STDERR)]
     _write_to_log(plan)
 
-    def on_up(status: dict[str, Any]) -> None:
+    def on_up(status: ClusterStatus) -> None:
         os.write(streams[0], json.dumps(status).encode())
         caller.tell(0)
 
@@ -551,7 +552,7 @@ def _supervisor_process(
     def on_progress(step: Step) -> None:
         send({"step": step})
 
-    def on_up(_: dict[str, Any]) -> None:
+    def on_up(_: ClusterStatus) -> None:
         send({"up": True})
         terminal.close()
 

@@ -43,8 +43,9 @@ async def _stop_and_keep(supervisor: SupervisorClient) -> None:
     except UsageError:
         # The first release lacks the method, and deletes the state on every orderly exit.  After
         # SIGKILL the other processes exit by themselves, and the state remains.
-        with contextlib.suppress(ProcessLookupError):
-            os.kill((await supervisor.status())["supervisor"]["pid"], signal.SIGKILL)
+        if process := (await supervisor.status())["supervisor"]:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(process["pid"], signal.SIGKILL)
 
 
 async def stop(directory: ClusterDirectory, *, keep: bool = False) -> None:

@@ -13,11 +13,12 @@ from podwire.emulator.cluster.faults.stores import FileStore
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.faults import ProcessFault
 
 
-def injector_of(status: dict[str, Any]) -> Injector:
+def injector_of(status: ClusterStatus) -> Injector:
     """Return the injector for the cluster with this status."""
 
     async def list_objects(resource: Resource) -> Sequence[Mapping[str, Any]]:
@@ -32,7 +33,7 @@ def injector_of(status: dict[str, Any]) -> Injector:
     return Injector(status, FileStore(Path(status["directory"])), _Supervised(status), list_objects)
 
 
-def failed_servers(status: dict[str, Any]) -> str:
+def failed_servers(status: ClusterStatus) -> str:
     """Name the failed servers, without which no node becomes ready; "" if both work."""
     return " and ".join(name for name in ("etcd", "controlplane") if status[name].get("fault"))
 
@@ -40,7 +41,7 @@ def failed_servers(status: dict[str, Any]) -> str:
 class _Supervised:
     """Has the supervisor signal and restart processes; see ``ProcessControl``."""
 
-    def __init__(self, status: dict[str, Any]) -> None:
+    def __init__(self, status: ClusterStatus) -> None:
         self._status = status
 
     async def fail(self, fault: ProcessFault) -> None:

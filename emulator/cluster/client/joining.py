@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection
     from pathlib import Path
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+
 # Control sockets of other processes than nodes.
 OTHERS: Final = ("supervisor", "controlplane")
 # A node answers in milliseconds, but it may wait 10 s for a pod that is just being started.
@@ -102,7 +104,7 @@ def _nodes(cluster: str) -> list[Path]:
     return sorted(nodes)
 
 
-def _status(cluster: str) -> dict[str, Any]:
+def _status(cluster: str) -> ClusterStatus:
     # Imported when something is wrong: it takes longer than all else here.
     import asyncio
 

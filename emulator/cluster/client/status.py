@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import allow_connections
@@ -32,9 +32,9 @@ from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Machine, State, Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
     from pathlib import Path
 
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
 
 # A process answers in milliseconds; one that hangs must not delay the status of the others.
@@ -73,7 +73,7 @@ def running_clusters() -> list[str]:
     return [name for name in folders if ClusterDirectory(name).is_running()]
 
 
-async def fetch_status(name: str) -> dict[str, Any]:
+async def fetch_status(name: str) -> ClusterStatus:
     """The supervisor's status, or one of the same form put together from the roles' answers."""
     directory = directory_of(name)
     cluster = ClusterDirectory(name)
@@ -92,12 +92,12 @@ async def fetch_status(name: str) -> dict[str, Any]:
     # Subcommands such as status, trace and cut then connect to all nodes concurrently.
     allow_connections(len(machines_of(status)))
     # A supervisor that an earlier release started reports none of these.
-    return (
-        status if "topology" in status else {**status, "clients": [], **topology_fields(Topology())}
-    )
+    if "topology" not in status:
+        return cast("ClusterStatus", {**status, "clients": [], **topology_fields(Topology())})
+    return status
 
 
-def machines_of(status: Mapping[str, Any]) -> list[dict[str, Any]]:
+def machines_of(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the entries of all machines with an emulated kernel: nodes, then clients."""
     return [*status["nodes"], *status.get("clients", ())]
 
@@ -117,7 +117,7 @@ def _silent_supervisor(cluster: ClusterDirectory) -> str:
     )
 
 
-def supervisor_of(status: dict[str, Any]) -> SupervisorClient:
+def supervisor_of(status: ClusterStatus) -> SupervisorClient:
     """A connection to the supervisor; raises UsageError for roles that were started one by one."""
     if status["supervisor"] is None:
         raise UsageError(
@@ -127,7 +127,7 @@ def supervisor_of(status: dict[str, Any]) -> SupervisorClient:
     return SupervisorClient(ClusterDirectory(status["name"]).supervisor_socket)
 
 
-def check_api_server(status: dict[str, Any], *, writes: bool = False) -> None:
+def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
     """Raise PodwireError if it is at fault: a request would wait for a minute.
 
     What is only read comes without etcd, too.
@@ -137,7 +137,7 @@ def check_api_server(status: dict[str, Any], *, writes: bool = False) -> None:
             raise PodwireError(ProcessFault(fault, name).with_remedy())
 
 
-async def check_node(node: dict[str, Any], transport: Connector = UNIX_SOCKETS) -> None:
+async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS) -> None:
     """Raise PodwireError if a node does not answer, with the reason."""
     name = node["name"]
     if node.get("fault"):
@@ -181,7 +181,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
 
 
-async def _status_of_roles(name: str, directory: Path, sockets: Path) -> dict[str, Any]:
+async def _status_of_roles(name: str, directory: Path, sockets: Path) -> ClusterStatus:
     """Query every control socket; a role whose socket does not answer has died."""
     paths = _control_sockets(sockets)
     allow_connections(len(paths))
@@ -218,7 +218,7 @@ async def _status_of_roles(name: str, directory: Path, sockets: Path) -> dict[st
     topology = _topology_of(plane, nodes)
     clients = {machine.name for machine in topology.of_kind("client")}
     empty = {"name": "controlplane", "ip": "", "underlay": "", "server": "", "pid": 0}
-    return {
+    document = {
         "name": name,
         "up": bool(plane) and all(entry["ready"] for entry in (plane, *nodes)),
         "directory": str(directory),
@@ -233,6 +233,7 @@ async def _status_of_roles(name: str, directory: Path, sockets: Path) -> dict[st
         "clients": [node for node in nodes if node["name"] in clients],
         **topology_fields(topology),
     }
+    return cast("ClusterStatus", document)
 
 
 def _topology_of(plane: dict[str, Any], nodes: list[dict[str, Any]]) -> Topology:

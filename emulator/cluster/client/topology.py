@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.status import fetch_status, supervisor_of
 from podwire.emulator.cluster.state.directory import CUTS
@@ -17,12 +17,13 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
 
     from podwire.emulator.host.control.supervisor import SupervisorClient
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
 # How often separately started components are queried; they have no supervisor to publish events.
 POLL_S: Final = 1.0
 
 
-async def active_faults(status: dict[str, Any]) -> Sequence[ActiveFault]:
+async def active_faults(status: ClusterStatus) -> Sequence[ActiveFault]:
     """Return the faults of links and programs; most clusters have none, and need no such code."""
     if not Path(status["directory"], CUTS).exists():  # noqa: ASYNC240 - nothing else runs
         return ()
@@ -57,7 +58,7 @@ async def events_of(cluster: str) -> AsyncGenerator[events.Event]:
         history.publish(await _assembled(await fetch_status(cluster)))
 
 
-async def _assembled(status: dict[str, Any]) -> Topology:
+async def _assembled(status: ClusterStatus) -> Topology:
     """Return the topology of separately started components; their status lacks the faults."""
     faults = tuple(await active_faults(status))
     return replace(Topology.from_json(status["topology"]), faults=faults)

@@ -36,12 +36,12 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.node_messages import Namespace, PlannedProbe, Step
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.faults import Fault
 
-Status = dict[str, Any]
 
 # A probe across two nodes takes about a millisecond; a TCP SYN is sent again after 1 s.
 DEFAULT_TIMEOUT_S: Final = 1.0
@@ -102,7 +102,7 @@ class Traced(NamedTuple):
 
 async def trace(
     api: RestClient,
-    status: Status,
+    status: ClusterStatus,
     injector: Injector,
     source: str,
     target: str,
@@ -159,7 +159,7 @@ def _unseen_faults(faults: Iterable[Fault]) -> Iterator[str]:
 
 async def _follow(
     client: RestClient,
-    status: Status,
+    status: ClusterStatus,
     ends: tuple[Source, Target],
     names: dict[str, str],
     nodes: Mapping[str, NodeClient],
@@ -225,7 +225,7 @@ async def _follow(
     )
 
 
-def _topology(status: Status) -> Topology:
+def _topology(status: ClusterStatus) -> Topology:
     return Topology.from_json(status["topology"]) if "topology" in status else Topology()
 
 
@@ -235,7 +235,7 @@ def _owners(nodes: Iterable[str], spaces: Iterable[list[Namespace]]) -> dict[str
     return {ip: name for name, part in found for space in part for ip in space["addresses"]}
 
 
-async def _silent_nodes(status: Status, transport: Connector) -> dict[str, str]:
+async def _silent_nodes(status: ClusterStatus, transport: Connector) -> dict[str, str]:
     """Why some nodes cannot take part, by their names."""
     nodes = machines_of(status)
     problems = await asyncio.gather(
@@ -293,7 +293,7 @@ async def _service_addresses(client: RestClient) -> set[str]:
 CLUSTER_DOMAINS: Final = ("", "svc", "svc.cluster.local")
 
 
-async def _source(client: RestClient, status: Status, name: str, namespace: str) -> Source:
+async def _source(client: RestClient, status: ClusterStatus, name: str, namespace: str) -> Source:
     for node in machines_of(status):
         if node["name"] == name:
             return Source(name, name, node["ip"])
@@ -311,7 +311,7 @@ async def _source(client: RestClient, status: Status, name: str, namespace: str)
 
 
 async def _target(
-    client: RestClient, status: Status, label: str, namespace: str, udp: bool
+    client: RestClient, status: ClusterStatus, label: str, namespace: str, udp: bool
 ) -> Target:
     name, colon, port_text = label.partition(":")
     if colon and not is_port(port_text):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import broadcast, distribute
@@ -26,10 +26,11 @@ from podwire.emulator.net.faults import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from podwire.agents.node.fault_store import Faults, FaultStore
     from podwire.emulator.cluster.faults.targets import ListObjects
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.net.faults import Fault, Impairment
 
 SERVERS: Final = ("controlplane", "etcd")
@@ -81,14 +82,14 @@ def check_impairment(impairment: Impairment, prefix: str = "") -> None:
         raise UsageError(f"impair needs at least one of {listed} or {prefix}mtu")
 
 
-def _entries(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def _entries(status: ClusterStatus) -> list[ComponentStatus]:
     """Return the entries of all machines in a status document, the nodes first."""
     return [*status["nodes"], *status.get("clients", ()), *(status[name] for name in SERVERS)]
 
 
-def host_of(status: Mapping[str, Any], name: str) -> str:
+def host_of(status: ClusterStatus, name: str) -> str:
     """Return the machine whose link carries a machine's packets: a server may run on a node."""
-    ip = status[name].get("ip") if name in SERVERS else None
+    ip = next((status[server].get("ip") for server in SERVERS if server == name), None)
     return next((node["name"] for node in status["nodes"] if ip and node["ip"] == ip), name)
 
 
@@ -97,7 +98,7 @@ class Injector:
 
     def __init__(
         self,
-        status: Mapping[str, Any],
+        status: ClusterStatus,
         store: FaultStore,
         processes: ProcessControl,
         list_objects: ListObjects,

@@ -49,6 +49,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.host.control.node_messages import PodReport
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.topology import State, Topology
 
 RESTART_MAX_S: Final = 10.0
@@ -364,7 +366,7 @@ class Supervisor:
                 state.pid, state.ready = 0, False
         await asyncio.sleep(ORPHAN_POLL_S)
 
-    async def _serve_status(self, call: Call) -> dict[str, Any]:
+    async def _serve_status(self, call: Call) -> ClusterStatus:
         return self.status()
 
     async def _serve_down(self, call: Call) -> None:
@@ -415,7 +417,7 @@ class Supervisor:
             with contextlib.suppress(OSError):
                 self._listener.shutdown(socket.SHUT_RDWR)
 
-    async def _set_faults(self, call: Call) -> list[Any]:
+    async def _set_faults(self, call: Call) -> list[PodReport]:
         """Take note of the faults of links and programs; the nodes apply them."""
         self.faults.merge(call.param("message", dict))
         self.topology.update()
@@ -480,7 +482,7 @@ class Supervisor:
                 faults.append(ActiveFault(role.injected))
         return with_state(plan.topology, states, faults)
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> ClusterStatus:
         """The document that ``podwire status -o json`` prints."""
         return status_document(
             self.plan, self.roles, self.topology.current(), self._lifetime, is_up=self._up

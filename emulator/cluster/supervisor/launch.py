@@ -10,7 +10,7 @@ import os
 import signal
 import sys
 import threading
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.state.resuming import Keeping
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.cluster.supervisor.starting import Step
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.etcd.core.access import EtcdAccess
 
 # An external etcd answers in milliseconds, or within a second from the other side of the world.
@@ -144,7 +145,7 @@ def supervise(
     directory: ClusterDirectory,
     *,
     on_progress: Callable[[Step], None],
-    on_up: Callable[[dict[str, Any]], None],
+    on_up: Callable[[ClusterStatus], None],
     lifetime: Lifetime,
     on_down: Callable[[], None] = lambda: None,
     keeping: Keeping,
@@ -247,7 +248,7 @@ async def _supervise(
     channel: socket.socket,
     credentials: Callable[[], Awaitable[None]],
     on_progress: Callable[[Step], None],
-    on_up: Callable[[dict[str, Any]], None],
+    on_up: Callable[[ClusterStatus], None],
     on_down: Callable[[], None],
     lifetime: Lifetime,
     abort_descriptor: int | None,

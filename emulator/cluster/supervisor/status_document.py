@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from podwire.emulator.net.addr import format_ip
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.cluster.supervisor.role_state import RoleState
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.topology import Topology
 
 
@@ -23,7 +24,7 @@ def status_document(
     lifetime: Lifetime | None,
     *,
     is_up: bool,
-) -> dict[str, Any]:
+) -> ClusterStatus:
     """The document that ``podwire status -o json`` prints."""
 
     def process(name: str) -> dict[str, Any]:
@@ -60,7 +61,7 @@ def status_document(
         etcd |= {"ip": format_ip(plan.spec.etcd_ip), "underlay": plan.etcd_host}
         etcd |= process("etcd")
     etcd |= plan.spec.etcd_access.shown()
-    return {
+    document = {
         "name": plan.spec.name,
         "up": is_up,
         "directory": str(plan.directory),
@@ -82,6 +83,7 @@ def status_document(
         "clients": [machine(node) for node in plan.nodes if node.spec.is_client],
         **topology_fields(topology),
     }
+    return cast("ClusterStatus", document)
 
 
 def topology_fields(topology: Topology) -> dict[str, Any]:

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.events import Event
@@ -114,7 +115,7 @@ class VirtualCluster:
         """Return an administrator's client of the API server, on a separate host."""
         return RestClient(self.admin, rng=self.world.rng("client"))
 
-    def status(self) -> dict[str, Any]:
+    def status(self) -> ClusterStatus:
         """Return the supervisor's status document."""
         failed = self.failed.active
         states = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
 from podwire.emulator.base.control_methods import NodeMethod
 from podwire.emulator.host.control.client import TypedClient
@@ -14,10 +14,12 @@ if TYPE_CHECKING:
         CaptureChunk,
         ExecInput,
         ExecOutput,
+        FaultMessage,
         Namespace,
         NodeAddress,
         NodeStatus,
         PlannedProbe,
+        PodReport,
         ProbeOutcome,
         Step,
     )
@@ -140,9 +142,9 @@ class NodeClient(TypedClient):
 
     # Faults
 
-    async def set_faults(self, message: dict[str, Any]) -> list[Any]:
+    async def set_faults(self, message: FaultMessage) -> list[PodReport]:
         """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
-        return cast("list[Any]", await self._call(NodeMethod.SET_FAULTS, message=message))
+        return cast("list[PodReport]", await self._call(NodeMethod.SET_FAULTS, message=message))
 
     async def read_cuts(self) -> None:
         """Apply the cluster's stored link faults."""

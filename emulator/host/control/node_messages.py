@@ -145,3 +145,22 @@ class Step(TypedDict):
     detail: str
     packet: str
     ttl: int
+
+
+class PodReport(TypedDict):
+    """The addresses of a machine that faults apply to; see ``fault_state.Report``."""
+
+    name: str
+    version: float
+    # Address, pod, and the kind, name and namespace of each matching target.
+    members: list[tuple[str, str, list[tuple[str, str, str]]]]
+    # ``Machine.to_json()``.
+    machine: dict[str, object] | None
+
+
+class FaultMessage(TypedDict, total=False):
+    """The list of all faults (``faults.to_json``) with its version, reports, or both."""
+
+    version: float
+    faults: list[dict[str, object]]
+    reports: list[PodReport]

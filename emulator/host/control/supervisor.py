@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, cast
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.host.control.client import TypedClient
@@ -12,13 +12,16 @@ from podwire.emulator.net.addr import format_ip
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+
 
 class SupervisorClient(TypedClient):
     """A connection to a cluster's supervisor, with one method for each ``SupervisorMethod``."""
 
-    async def status(self) -> dict[str, Any]:
+    async def status(self) -> ClusterStatus:
         """Return the document that ``podwire status -o json`` prints."""
-        return cast("dict[str, Any]", await self._call(SupervisorMethod.STATUS))
+        return cast("ClusterStatus", await self._call(SupervisorMethod.STATUS))
 
     async def down(self) -> None:
         """Begin to stop the cluster and to delete its state."""
@@ -63,9 +66,11 @@ class SupervisorClient(TypedClient):
 
     # Faults
 
-    async def set_faults(self, message: dict[str, Any]) -> list[Any]:
+    async def set_faults(self, message: FaultMessage) -> list[PodReport]:
         """Send faults or reports (``agents/node/core/fault_state.py``); return its own report."""
-        return cast("list[Any]", await self._call(SupervisorMethod.SET_FAULTS, message=message))
+        return cast(
+            "list[PodReport]", await self._call(SupervisorMethod.SET_FAULTS, message=message)
+        )
 
     async def fail(self, role: str, fault: str, delay_s: float = 0.0) -> None:
         """Inject a fault into a component's process until ``heal``."""

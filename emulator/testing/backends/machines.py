@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.client.tracing import Traced
     from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
@@ -43,7 +44,7 @@ class Machines(ABC):
 
     # Set by ``start``: the way to the control addresses, and the status at that time.
     transport: Connector = UNIX_SOCKETS
-    _initial: dict[str, Any] | None = None
+    _initial: ClusterStatus | None = None
 
     # What depends on the run mode
 
@@ -56,7 +57,7 @@ class Machines(ABC):
         """Stop all machines and delete their files."""
 
     @abstractmethod
-    async def status(self) -> dict[str, Any]:
+    async def status(self) -> ClusterStatus:
         """Return the current status document."""
 
     @abstractmethod
@@ -85,7 +86,7 @@ class Machines(ABC):
     # Names and addresses
 
     @property
-    def initial_status(self) -> dict[str, Any]:
+    def initial_status(self) -> ClusterStatus:
         """The status document at the start; raises UsageError if the cluster is not running."""
         if self._initial is None:
             raise not_running()
@@ -96,7 +97,7 @@ class Machines(ABC):
         """The names of the nodes."""
         return tuple(node["name"] for node in self.initial_status["nodes"])
 
-    def machine(self, name: str) -> dict[str, Any]:
+    def machine(self, name: str) -> ComponentStatus:
         """Return a node or client by its host name or by the name of its Node object."""
         machines = machines_of(self.initial_status)
         for each in machines:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.client.ending import begin_to_stop, stop
 from podwire.emulator.cluster.client.faults import injector_of
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.testing.backends.warm import Running
 
 WITH_PARENT: Final = "--with-parent"
@@ -137,7 +138,7 @@ class Processes(Machines):
         """True if the name belongs to a user's cluster, which this object has not started."""
         return not self._is_started and holds_user_data(ClusterDirectory(self._name).path)
 
-    async def status(self) -> dict[str, Any]:
+    async def status(self) -> ClusterStatus:
         """See ``Machines``."""
         return await fetch_status(self._name)
 

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
     from podwire.emulator.cluster.virtual.hosts import NodeHost
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.rest import RestClient
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
@@ -79,7 +80,7 @@ class Simulated(Machines):
             raise not_running()
         return self._cluster
 
-    async def status(self) -> dict[str, Any]:
+    async def status(self) -> ClusterStatus:
         """See ``Machines``."""
         return self._known().status()
 

@@ -1,0 +1,83 @@
+"""The status document of a cluster, as a supervisor sends and ``podwire status -o json`` prints it.
+
+Clusters of older releases, and components that were started separately, lack some fields.
+"""
+
+from __future__ import annotations
+
+from typing import Any, NotRequired, TypedDict
+
+
+class ComponentStatus(TypedDict, total=False):
+    """etcd, the control plane, a node or a client; a node's pod network may add fields."""
+
+    name: str
+    ip: str
+    # Its address on the host.
+    underlay: str
+
+    # The process; an external etcd has none.
+    pid: int
+    ready: bool
+    restarts: int
+    last_exit: str
+    # The kind of injected fault that has stopped it, or "".
+    fault: str
+    # The length of its pauses: ``podwire slow``.
+    pause_s: float
+
+    # etcd, and the values of etcdctl's flags, if they are needed.
+    endpoints: list[str]
+    user: str
+    cacert: str
+    cert: str
+    key: str
+    # The control plane.
+    server: str
+    # Nodes and clients.  ``node_name`` is "" for a machine that is not a Kubernetes node.
+    node_name: str
+    zone: str
+    control: str
+    vxlan_port: int
+    carrier_port: int
+    kubelet_port: int
+
+    # Added by the health check of ``podwire status``; see ``NodeStatus``.
+    responding: bool
+    faults: list[str]
+    dns_service: str
+    external_services: list[dict[str, Any]]
+    network_status: dict[str, Any]
+
+
+class SupervisorStatus(TypedDict):
+    """The supervisor's process."""
+
+    pid: int
+
+
+class ClusterStatus(TypedDict):
+    """A cluster and its components."""
+
+    name: str
+    up: bool
+    directory: str
+    kubeconfig: str
+    network: str
+    pod_cidr: str
+    service_cidr: str
+    # None if the components were started separately.
+    supervisor: SupervisorStatus | None
+    ends_at: NotRequired[str | None]
+    ends_with_pid: NotRequired[int | None]
+    etcd: ComponentStatus
+    controlplane: ComponentStatus
+    nodes: list[ComponentStatus]
+    clients: NotRequired[list[ComponentStatus]]
+    # ``Topology.to_json()``, and its links.
+    topology: NotRequired[dict[str, Any]]
+    links: NotRequired[list[dict[str, Any]]]
+
+    # Added by ``podwire status``: problems of the host, and the injected faults.
+    faults: NotRequired[list[str]]
+    cuts: NotRequired[list[dict[str, Any]]]
