@@ -70,7 +70,7 @@ async def run_controllers(config: ControllersConfig, env: RoleEnv) -> None:
 async def _served(client: RestClient, env: RoleEnv) -> list[Resource]:
     """What the API server serves itself; waits for it to come up.
 
-    What others serve comes later: nobody waits for them.
+    Aggregated APIs are discovered later: startup does not wait for them.
     """
     backoff = Backoff(BackoffPolicy(), env.rng)
     while True:

@@ -1,13 +1,13 @@
-"""Every controller there is, one line each.
+"""The registry of controllers.
 
-A controller is a folder with two files:
+A controller is a package with two files:
 
 - ``core.py`` decides.  Its functions take objects as the API server has them, and the time where
   they need it, and return a ``Plan`` of actions (``shared/core/actions.py``).  It is pure: no
   clock, no randomness, no I/O; a contract in pyproject.toml checks that of everything called
-  ``core``.  If it grows, it becomes a folder ``core/``.
+  ``core``.  If it grows, it becomes a package ``core/``.
 - ``loop.py`` acts.  It notes keys when objects change, and for each key hands what its informers
-  know to the core and carries the plan out.  At its end stands the controller's record::
+  know to the core and carries the plan out.  It defines the controller's record last::
 
       class PodCounter:
           def __init__(self, context: ControllerContext) -> None:
@@ -27,14 +27,14 @@ A controller is a folder with two files:
           "pod-counter", PodCounter, informers=(NAMESPACES, PODS), events=("Counted",)
       )
 
-To add one, write the folder and name it in ``CONTROLLERS``.  Controllers do not import each other:
-they meet in the API server.  What helps several stands in ``shared``: ``OwnedPods`` for whatever
-makes pods from a template, ``claim`` for other dependents, ``ServicePods`` for what follows the
-pods behind Services, ``Kinds`` for what deals with every kind that is served.  A setting goes
-into ``ControllersConfig``.
+To add one, write the package and name it in ``CONTROLLERS``.  Controllers do not import each other:
+they meet in the API server.  Common code is in ``shared``: ``OwnedPods`` for whatever creates pods
+from a template, ``claim`` for other dependents, ``ServicePods`` for what follows the pods behind
+Services, ``Kinds`` for what deals with every kind that is served.  A setting goes into
+``ControllersConfig``.
 
 A controller of another package is named by its module: ``ControllersConfig(…, controllers=(
-*CONTROLLERS, "my_package.pod_counter"))`` runs that module's ``CONTROLLER`` beside these.
+*CONTROLLERS, "my_package.pod_counter"))`` runs that module's ``CONTROLLER`` in addition.
 """
 
 from __future__ import annotations

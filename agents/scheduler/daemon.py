@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 # Concurrent bindings; the next pod is scheduled before the last binding is written.
 MAX_BINDING = 16
 # Pods that wait are bound in rounds of up to so many, node by node: a kubelet needs less
-# time for several pods at once, and the API server fewer requests of it.
+# time for several pods together, and the API server fewer requests of it.
 MAX_ROUND = 512
 # In the order of ``Storage``.
 _STORAGE_KINDS = (PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, STORAGECLASSES)
@@ -154,7 +154,7 @@ class Scheduler:
         self._volumes.cancel(uid)
 
     def _on_claim(self, event: str, old: Object | None, new: Object | None) -> None:
-        """Try the pods of a claim at once: they may only have waited for it."""
+        """Try the pods of a claim immediately: they may only have waited for it."""
         claim = new if new is not None else old
         assert claim is not None
         self._volumes.recheck(key_of(claim))
@@ -275,7 +275,7 @@ class Scheduler:
         self._recorder.event_about(pod_reference(pod), "Normal", "Scheduled", message)
 
     async def _bind_with_volumes(self, pod: PodInfo, node: str) -> None:
-        """Bind an assumed pod once its claims are bound; it counts on its node meanwhile."""
+        """Bind an assumed pod once its claims are bound; it counts on its node until then."""
         if error := await self._volumes.bind(pod.uid):
             self._release(pod)
             if pod.uid in self._pods:
@@ -313,7 +313,7 @@ class Scheduler:
         self._env.log_event("pod without a node", f"{pod.key}: {message}")
         others = [c for c in conditions if c.get("type") != "PodScheduled"]
         wanted |= {"lastProbeTime": None, "lastTransitionTime": self._env.clock.rfc3339()}
-        # With uid and version, the write fails if the pod was bound or replaced meanwhile.
+        # With uid and version, the write fails if the pod was bound or replaced concurrently.
         meta = {"uid": pod.uid, "resourceVersion": current["metadata"]["resourceVersion"]}
         status: Object = {"phase": "Pending", "conditions": [*others, wanted]}
         if node:

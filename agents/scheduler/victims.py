@@ -1,4 +1,4 @@
-"""Ends pods that have to make room for a more important one."""
+"""Deletes the pods that a pod of higher priority preempts."""
 
 from __future__ import annotations
 

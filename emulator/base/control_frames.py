@@ -1,4 +1,4 @@
-"""What control sockets carry: a length of 4 bytes, then a map in msgpack; see ``control.py``."""
+"""The framing of control sockets: a 4-byte length, then a msgpack map."""
 
 from __future__ import annotations
 
@@ -31,5 +31,5 @@ def frame(message: Mapping[str, Any]) -> bytes:
 
 
 def too_long(size: int) -> str:
-    """Why a message of this size is refused."""
+    """Why a message of this size is rejected."""
     return f"a message of {size} bytes is too long for a control socket (at most {MAX_FRAME_BYTES})"

@@ -86,7 +86,7 @@ class ProxyBehavior(NamedTuple):
     has_legacy_rules: bool = False
     # 1.5: an unnamed port is ``ns/name:`` in comments and chain hashes.
     colon_for_unnamed_port: bool = False
-    # 1.5: the OnlyLocal annotation stands for externalTrafficPolicy.
+    # 1.5: the OnlyLocal annotation replaces externalTrafficPolicy.
     reads_only_local: bool = False
     # Not 1.5: a source range of 0.0.0.0/0 needs no firewall chain.
     skips_open_ranges: bool = True

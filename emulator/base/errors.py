@@ -1,10 +1,10 @@
-"""The error families: each says whose fault it is.
+"""The exception families, classified by who is at fault.
 
-- ``UsageError``: the person or their file is wrong.  The command line prints the message as one
+- ``UsageError``: the user's input is wrong.  The command line prints the message as one
   line and exits with 2; an API maps it to its own form.
-- ``PeerError``: the other end of a protocol broke it.  Subclasses carry what to answer.
+- ``PeerError``: the peer violated a protocol.  Subclasses carry the response.
 - ``WireError``: bytes that do not parse.  A codec raises nothing else.
-- A broken invariant of ours is an ``AssertionError``: the process dies, the supervisor restarts it.
+- A broken invariant is an ``AssertionError``: the process dies, the supervisor restarts it.
 
 Packets are never exceptions: see ``podwire.emulator.net.stack.packet.Drop``.
 """
@@ -25,7 +25,7 @@ class PeerError(PodwireError):
 
 
 class WireError(PeerError):
-    """Bytes that do not parse; the text says which field of what was short or wrong."""
+    """Bytes that do not parse; the message names the field that was short or wrong."""
 
 
 class ExhaustedError(PodwireError):

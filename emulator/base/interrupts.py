@@ -1,4 +1,4 @@
-"""Ctrl-C that waits for the end of imports."""
+"""Defers Ctrl-C until imports have finished."""
 
 from __future__ import annotations
 

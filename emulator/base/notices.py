@@ -1,7 +1,7 @@
-"""Logs events of a role for its user, with a limited number of lines per second.
+"""Logs events of a component for its user, with a limited number of lines per second.
 
-All parts of a role (kubelet, BGP speaker, …) share one ``Notices``, so that the loss of a server
-that all of them use is logged once.
+All parts of a component (kubelet, BGP speaker, …) share one ``Notices``, so that the loss of a
+server that all of them use is logged once.
 """
 
 from __future__ import annotations

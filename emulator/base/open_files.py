@@ -17,7 +17,7 @@ CONTROL_PLANE_FILES: Final = 256
 FILES_PER_NODE: Final = 8
 # What a subcommand has open in addition to its connections to nodes.
 CLIENT_FILES: Final = 64
-# Time between two log lines that say that no connection can be accepted.
+# Time between two log lines which report that no connection can be accepted.
 REPORT_INTERVAL_S: Final = 60.0
 _EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 

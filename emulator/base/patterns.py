@@ -81,7 +81,7 @@ class _Watch:
 
 _WATCH: Final = _Watch()
 os.register_at_fork(after_in_child=_WATCH.forget)
-# While the interpreter ends there is no handler any more, and the signal would kill the process.
+# While the interpreter exits there is no handler any more, and the signal would kill the process.
 atexit.register(signal.setitimer, signal.ITIMER_VIRTUAL, 0)
 
 

@@ -1,4 +1,4 @@
-"""Problems that can repeat quickly: each is told now and then, and shown until it is over."""
+"""Rate-limited warnings: each is logged periodically and shown until it is resolved."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets the users of a function know nothing of the TaskGroup that it works with."""
+"""Unwraps exception groups, so that callers need not know that a function uses a TaskGroup."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures how long a coroutine holds the event loop at a stretch, while all others wait."""
+"""Measures event loop stalls: how long a coroutine runs without yielding."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ FINE_S: Final = 0.01
 
 
 class StepClock:
-    """Processor time of one step of a thread, so that a busy machine does not make it longer.
+    """The CPU time of one step of a thread, which does not grow on a busy host.
 
     Asking for it is a system call, and a request has many steps: most of them are over before the
-    time of day, which costs a tenth, says that it is worth while.
+    time of day, which costs a tenth, shows that it is worthwhile.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class StepClock:
         return now
 
     def took(self, began: float) -> float:
-        """The seconds of a step that has ended, up to FINE_S too many."""
+        """Return the duration of a finished step, overestimated by at most FINE_S."""
         took_s = self._now() - began
         return took_s if took_s < FINE_S else min(took_s, self._used() - self._used_s)
 
@@ -56,7 +56,7 @@ class Measured(Generic[_T]):
         self.longest_s = 0.0
 
     def __await__(self) -> Generator[Any, Any, _T]:
-        """Go on with the coroutine, noting the time of each step."""
+        """Run the coroutine, and measure each step."""
         steps = self._work.__await__()
         sent: Any = None
         thrown: BaseException | None = None

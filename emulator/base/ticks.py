@@ -1,8 +1,8 @@
-"""Periodic work at the same instants, so that an idle process wakes seldom.
+"""Aligns periodic work, so that an idle process rarely wakes up.
 
-To wake costs more than most of such work, for the processor's caches are cold then.  So periods
-end at multiples of their length, on the clock that all processes of a machine share: what a node
-does every 5, 10 and 15 seconds is one waking, and servers answer many nodes in one.
+A wakeup costs more than most such work, because the CPU caches are cold.  So periods expire at
+multiples of their length, on the clock that all processes of the host share: a node's 5, 10 and 15
+second tasks share one wakeup, and servers handle many nodes in one.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-# A timer may fire a little early; the tick that it stands for is not the next one.
+# A timer may fire a little early; the tick that it represents is not the next one.
 EARLY_S: Final = 0.001
 
 

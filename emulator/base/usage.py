@@ -1,7 +1,7 @@
-"""Measures the processor time of programs that share a thread.
+"""Measures the CPU time of programs that share a thread.
 
-What a program does is a coroutine, the tasks that it starts, and its connections.  Each of their
-steps is measured, also the part of a step that sends or receives packets, as a kernel counts it.
+A program consists of a coroutine, the tasks that it starts, and its connections.  Each of their
+steps is measured, including packet processing, which a kernel also charges to the program.
 """
 
 from __future__ import annotations
@@ -87,9 +87,9 @@ class Counted(Coroutine[Any, Any, _T]):
 
 
 def count_tasks(loop: asyncio.AbstractEventLoop) -> None:
-    """Have the tasks that programs start counted; a loop with tasks of its own stays as it is.
+    """Account for the tasks that programs start, unless the loop has a custom task factory.
 
-    Simulated worlds have such loops: there, processor time would make no two runs the same.
+    Simulated worlds have such loops: there, CPU time would make runs nondeterministic.
     """
     if loop.get_task_factory() is None:
         loop.set_task_factory(_make_task)

@@ -1,9 +1,9 @@
-"""What every role of a cluster (etcd, control plane, node) gets when it is started.
+"""The environment that each component of a cluster (etcd, control plane, node) starts with.
 
-A role is ``run_…(config, env)``: ``config`` is a frozen dataclass with everything it needs, ``env``
-a ``RoleEnv``.  It returns only when cancelled and raises when it fails.  A UsageError is a mistake
-of the operator (exit code 2): while the cluster starts it ends the start with its one line; later
-it counts as a crash, and the role is started again.
+A component is ``run_…(config, env)``: ``config`` is a frozen dataclass with all its settings,
+``env`` a ``RoleEnv``.  It returns only when cancelled and raises when it fails.  A UsageError is an
+operator's mistake (exit code 2): during cluster startup it aborts the start with a one-line
+message; later it counts as a crash, and the component is restarted.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class RoleEnv:
     notices: Notices = field(default_factory=Notices)
     # Servers without credentials listen with it.
     guard: PeerUidCheck = field(default_factory=PeerUidCheck)
-    # A node starts with many others, and is told when they are there: see ``node/gathering.py``.
+    # A node starts with many others, and is notified when all are up: see ``node/gathering.py``.
     gathers: bool = False
 
     def ready(self, info: str = "") -> None:
@@ -57,7 +57,7 @@ class RoleEnv:
     def log_routine(self, kind: str, what: object) -> None:
         """The same for what is as it should be and has an Event, such as a pod's start.
 
-        A role in a terminal tells it.  The log files of a cluster would grow with each pod.
+        A component in a terminal logs it.  The log files of a cluster would grow with each pod.
         """
         if self.notices.logs_routine:
             self.log_event(kind, what)

@@ -77,7 +77,7 @@ _SETTINGS: Final = tuple(name for name in Impairment._fields if name != "reason"
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """A machine, or the pods that a name or a label selector stands for at any moment.
+    """A machine, or the pods that a name or a label selector represents at any moment.
 
     ``text`` is the user's spelling, which does not count in comparisons.
     """

@@ -1,4 +1,4 @@
-"""What becomes of a CertificateSigningRequest; pure.
+"""Decides whether to approve, sign or delete a CertificateSigningRequest; pure.
 
 Sources: k8s.io/kubernetes/pkg/controller/certificates/{approver,signer,cleaner}, and
 pkg/apis/certificates/helpers.go.
@@ -57,7 +57,7 @@ def is_to_sign(request: Object) -> bool:
 
 
 def is_self_request(request: Object, requested: Requested) -> bool:
-    """Whether a kubelet asks for a client certificate of its own, which is approved by itself."""
+    """Whether a kubelet requests its own client certificate, which is approved automatically."""
     spec = request["spec"]
     return (
         spec.get("signerName") == KUBELET_CLIENT
@@ -68,7 +68,7 @@ def is_self_request(request: Object, requested: Requested) -> bool:
 
 
 def complaint(request: Object, requested: Requested) -> str:
-    """Why the signer refuses the request; "" if it does not."""
+    """Why the signer rejects the request; "" if it does not."""
     spec = request["spec"]
     usages = set(spec.get("usages") or ())
     if spec["signerName"] == CLIENT:

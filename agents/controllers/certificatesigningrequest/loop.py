@@ -89,7 +89,7 @@ class CertificateLoop:
         await self._context.carry_out(Plan((patch,)))
 
     async def _may(self, request: Object) -> bool:
-        """Whether the kubelet has the right to certificates of its own."""
+        """Whether the kubelet is authorized to request its own certificates."""
         spec = request["spec"]
         review = {
             "apiVersion": "authorization.k8s.io/v1",

@@ -1,4 +1,4 @@
-"""Reads signing requests, and makes certificates with the cluster's CA.
+"""Reads signing requests, and issues certificates with the cluster's CA.
 
 Import this module only when there is a request: the library behind it takes 4 MiB of memory.
 """

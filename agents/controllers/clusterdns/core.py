@@ -66,7 +66,7 @@ def plan_dns(
     """Create the objects when the nodes are Ready, so that starting DNS delays no node.
 
     ``account`` is the ServiceAccount if there is one: DNS was installed before, unless it says that
-    the control plane ended meanwhile.
+    the control plane stopped midway.
     """
     if account is not None and UNFINISHED not in (account["metadata"].get("annotations") or {}):
         return Plan()

@@ -1,1 +1,1 @@
-"""ClusterRoles that are made of others."""
+"""Aggregates ClusterRoles from the roles that they select."""

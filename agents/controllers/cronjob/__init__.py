@@ -1,1 +1,1 @@
-"""CronJobs: a Job each time that one is due."""
+"""CronJobs: creates Jobs on a schedule."""

@@ -1,7 +1,7 @@
-"""CronJob: which Job is due, and which old ones go; a reconciler.
+"""CronJob: which Job is due, and which old ones to delete; a reconciler.
 
-Source: k8s.io/kubernetes/pkg/controller/cronjob.  Of several missed times only the last is made up
-for.  The name of a Job is made of its time, so no time has two.
+Source: k8s.io/kubernetes/pkg/controller/cronjob.  Of several missed times only the last is run.  A
+Job's name is derived from its time, which prevents duplicates.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Makes the Jobs of CronJobs when they are due."""
+"""Creates the Jobs of CronJobs when they are due."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ class CronJobLoop:
                     text = f"Error creating job: {error}"
                     await context.do(Emit(reference, "Warning", "FailedCreate", text))
                 raise
-            # Made before the last stop of this controller, or somebody else's.
+            # Created before this controller's last stop, or by another client.
             made = await context.client.get(JOBS, namespace_of(job), name_of(job))
             owner = controller_of(made)
             if owner is None or owner["uid"] != uid_of(cron):

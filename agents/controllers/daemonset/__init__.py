@@ -1,1 +1,1 @@
-"""DaemonSets: one pod on each node that can have it."""
+"""DaemonSets: one pod on each eligible node."""

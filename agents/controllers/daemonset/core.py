@@ -1,4 +1,4 @@
-"""DaemonSet: one pod on each node that can have it; a reconciler.
+"""DaemonSet: one pod on each eligible node; a reconciler.
 
 Source: k8s.io/kubernetes/pkg/controller/daemon (daemon_controller.go, update.go).
 """

@@ -1,4 +1,4 @@
-"""Keeps one pod of each DaemonSet on every node that can have it."""
+"""Keeps one pod of each DaemonSet on every eligible node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the status of PodDisruptionBudgets, which evictions ask."""
+"""Maintains the status of PodDisruptionBudgets, which evictions check."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The EndpointSlices of an Endpoints object that a user wrote; a reconciler.
 
-kube-proxy and cluster DNS read slices only.  Each subset has slices of its own, which keep their
+kube-proxy and cluster DNS read slices only.  Each subset has separate slices, which keep their
 names while the subset's ports stay.
 """
 
@@ -39,7 +39,7 @@ MANAGER: Final = "endpointslicemirroring-controller.k8s.io"
 SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
 # Endpoints with this annotation are locks of leader elections of old programs.
 LEADER: Final = "control-plane.alpha.kubernetes.io/leader"
-# Annotations that tell of the Endpoints object only.
+# Annotations that describe the Endpoints object only.
 _NOT_COPIED: Final = (
     "kubectl.kubernetes.io/last-applied-configuration",
     "endpoints.kubernetes.io/last-change-trigger-time",

@@ -1,1 +1,1 @@
-"""Makes the claims of generic ephemeral volumes."""
+"""Creates the claims of generic ephemeral volumes."""

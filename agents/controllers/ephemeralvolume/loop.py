@@ -1,4 +1,4 @@
-"""Makes the claims of generic ephemeral volumes."""
+"""Creates the claims of generic ephemeral volumes."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The graph of owner references, and which objects to delete; a reconciler.
 
-Source: k8s.io/kubernetes/pkg/controller/garbagecollector (graph_builder.go,
-garbagecollector.go).  Background: an owner goes at once, then its dependents.  Foreground: the
-owner waits, with a finalizer, for the dependents that block it.  Orphan: the dependents stay.
+Source: k8s.io/kubernetes/pkg/controller/garbagecollector (graph_builder.go, garbagecollector.go).
+Background: an owner is deleted immediately, then its dependents.  Foreground: the owner waits, with
+a finalizer, for the dependents that block it.  Orphan: the dependents stay.
 """
 
 from __future__ import annotations
@@ -204,7 +204,7 @@ def plan_item(item: Item, graph: OwnerGraph, exists: Mapping[str, bool]) -> Plan
 
 
 def unknown_owners(item: Item, graph: OwnerGraph) -> list[Owner]:
-    """Owners the graph does not hold: only the API server can say whether they exist."""
+    """Owners the graph does not hold: only the API server knows whether they exist."""
     return [owner for owner in item.owners if graph.get(owner.uid) is None]
 
 

@@ -41,7 +41,7 @@ class GarbageLoop:
 
     def _follow(self, resource: Resource) -> None:
         if resource.plural == EVENTS.plural:
-            # Events are many, short-lived and owned by nobody.
+            # Events are many, short-lived and have no owner.
             return
 
         # Until now it was unknown whether owners of this kind exist.

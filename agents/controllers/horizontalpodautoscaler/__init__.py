@@ -1,1 +1,1 @@
-"""HorizontalPodAutoscalers: as many pods as their load needs."""
+"""HorizontalPodAutoscalers: scales workloads to their load."""

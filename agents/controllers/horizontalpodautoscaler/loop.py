@@ -86,7 +86,7 @@ class AutoscalerLoop:
         return autoscaler.evaluate(hpa, scale, pods, metrics, now()), target
 
     async def _metrics(self, namespace: str, selector: str) -> list[Object]:
-        """What the pods use; ApiError if nobody measures it."""
+        """Return the pods' usage; ApiError if no metrics are available."""
         path, query = PODMETRICS.path(namespace), {"labelSelector": selector}
         answer = await self._context.client.raw("GET", path, params=query)
         if answer.status != HTTPStatus.OK:

@@ -1,7 +1,7 @@
 """The objects of the Ingress controller; a reconciler that creates them once.
 
-As ingress-nginx's own manifest, but only when somebody creates an Ingress: others need no pod for
-it.  Later changes are the user's: nothing is corrected, and what was deleted stays deleted.
+As ingress-nginx's own manifest, but only when an Ingress is created, so other clusters save its
+pod.  Later changes are the user's: nothing is corrected, and what was deleted stays deleted.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Jobs: pods until enough of them succeeded."""
+"""Jobs: runs pods until enough of them have succeeded."""

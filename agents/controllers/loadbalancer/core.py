@@ -31,8 +31,8 @@ def plan_address(
 ) -> Plan:
     """Give a Service its address, or take it back.
 
-    ``is_taken`` says whether another Service, or a machine, has an address; ``has_failed`` whether
-    an event has said already that there is none.
+    ``is_taken`` tests if another Service, or a machine, has an address; ``has_failed`` whether
+    an event has already reported that there is none.
     """
     if service is None or is_deleting(service):
         return Plan()

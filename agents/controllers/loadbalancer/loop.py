@@ -40,7 +40,7 @@ class LoadBalancerLoop:
         self._nodes.add_index(NODE_ADDRESS, _node_addresses)
         # Who got an address, as the informer may not know it yet.
         self._given: dict[str, str] = {}
-        # Services that were told why they have none.
+        # Services with an event that explains why they have none.
         self._failed: dict[str, None] = {}
         self._services.add_handler(adds_to(context.queue(self._reconcile)))
 

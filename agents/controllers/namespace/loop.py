@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 # How often to check a namespace whose objects have finalizers or a grace period, unless an event
 # comes first.
 RECHECK_S = 1.0
-# Deletions of one namespace under way at once.
+# Deletions of one namespace that run concurrently.
 MAX_DELETIONS = 16
 
 
@@ -95,7 +95,7 @@ class NamespaceLoop:
                     propagation_policy="Background",
                 )
             except ApiUnreachableError:
-                return  # the next list says so
+                return  # the next list shows it
             except ApiError as error:
                 if not error.is_not_found and not error.is_conflict:
                     self._context.log.warning(

@@ -119,7 +119,7 @@ def taint_actions(
 ) -> list[Action]:
     """Bring the taints that follow from conditions up to date.
 
-    NoSchedule ones at once; the NoExecute one only with ``may_evict`` (one node at a time, see
+    NoSchedule ones immediately; the NoExecute one only with ``may_evict`` (one node at a time, see
     ``eviction_rate``), and none at all ``in_disruption``: when no node is heard of, the fault is
     more likely on this side.
     """

@@ -1,1 +1,1 @@
-"""Binds PersistentVolumeClaims to volumes, and makes the volumes of the default StorageClass."""
+"""Binds PersistentVolumeClaims to volumes, and provisions volumes for the default StorageClass."""

@@ -104,7 +104,7 @@ def plan_claim(
 
 
 def _provide(claim: Object, class_: Object | None, node: Mapping[str, Any] | None) -> Plan:
-    """Make a volume, or say why there is none."""
+    """Provision a volume, or report why that is not possible."""
     name = claim["spec"].get("storageClassName")
     if class_ is None:
         if name:

@@ -23,7 +23,7 @@ COUNT_PERIOD_S = 20.0
 
 
 def remove_orphan(pod: Object, now: float) -> Plan:
-    """Delete a pod whose node does not exist, at once: no kubelet could end it gracefully."""
+    """Delete a pod whose node does not exist, immediately: no kubelet could end it gracefully."""
     actions: list[Action] = []
     if not is_finished(pod):
         message = "PodGC: node no longer exists"

@@ -20,7 +20,7 @@ FINISHED_INDEX = "finished"
 
 
 class PodGcLoop:
-    """A queue of nodes that are gone, and one whose only key stands for all finished pods."""
+    """A queue of nodes that are gone, and one whose only key represents all finished pods."""
 
     def __init__(self, context: ControllerContext) -> None:
         self._context = context

@@ -1,1 +1,1 @@
-"""ReplicaSets: as many pods as each asks for."""
+"""ReplicaSets: maintains the desired number of pods."""

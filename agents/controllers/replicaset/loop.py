@@ -1,4 +1,4 @@
-"""Keeps each ReplicaSet's pods at the number it asks for."""
+"""Keeps each ReplicaSet's pods at the desired number."""
 
 from __future__ import annotations
 

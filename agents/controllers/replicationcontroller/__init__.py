@@ -1,1 +1,1 @@
-"""ReplicationControllers: what came before ReplicaSets, and does the same."""
+"""ReplicationControllers, the predecessor of ReplicaSets."""

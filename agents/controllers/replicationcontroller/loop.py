@@ -1,4 +1,4 @@
-"""Keeps each ReplicationController's pods at the number it asks for."""
+"""Keeps each ReplicationController's pods at the desired number."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Counts what the objects of a namespace use of its ResourceQuotas."""
+"""Computes each namespace's usage of its ResourceQuotas."""

@@ -1,4 +1,4 @@
-"""Counts what the objects of a namespace use of its ResourceQuotas."""
+"""Computes each namespace's usage of its ResourceQuotas."""
 
 from __future__ import annotations
 

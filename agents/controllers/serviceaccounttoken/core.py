@@ -1,4 +1,4 @@
-"""Which Secrets with a service account's token are made, filled and deleted; a reconciler.
+"""Which Secrets with a service account's token are created, filled and deleted; a reconciler.
 
 Until 2021 every account had one, which its pods mounted.  Since then there are only those that
 users create with this type.

@@ -83,7 +83,7 @@ class ControllerContext:
     def queue(self, reconcile: Reconcile, part: str = "") -> WorkQueue:
         """Have ``reconcile`` called for each key added to the queue that is returned.
 
-        ``part`` tells several queues of one controller apart in the log.
+        ``part`` distinguishes the queues of one controller in the log.
         """
         name = f"{self.record.name}-{part}" if part else self.record.name
         controller = Controller(name, reconcile, workers=self.record.workers, log=self.log)

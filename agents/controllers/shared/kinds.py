@@ -52,7 +52,7 @@ class Kinds:
             self.metadata(APISERVICES).add_handler(self._on_service)
 
     def _on_service(self, event: str, old: Object | None, new: Object | None) -> None:
-        """The API server has an APIService for each group of its own, with this label."""
+        """The API server has an APIService for each built-in group, with this label."""
         if MANAGED not in (((new or old or {}).get("metadata") or {}).get("labels") or {}):
             self.controller.queue.add("all")
 

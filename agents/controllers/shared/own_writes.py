@@ -1,4 +1,4 @@
-"""What a controller has written itself and its informer does not report yet."""
+"""Tracks a controller's writes that its informer has not reported yet."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class OwnWrites:
     async def write_status(self, obj: Object, status: Object) -> Object:
         """Replace the status if it differs; return the object as it is then.
 
-        Raises ApiError Conflict if somebody else has changed the object meanwhile.
+        Raises ApiError Conflict if another client has changed the object.
         """
         known = obj.get("status") or {}
         if status == known:

@@ -1,4 +1,4 @@
-"""The pods that workloads of one kind make from their templates."""
+"""Creates and deletes the pods of one kind of workload."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.kube.client.workqueue import WorkQueue
 
-# What ``OwnedPods`` writes; part of ``events`` in the record of whoever uses it.
+# What ``OwnedPods`` writes; part of ``events`` in the record of each controller that uses it.
 POD_EVENTS = ("SuccessfulCreate", "FailedCreate", "SuccessfulDelete", "FailedDelete")
 
 
@@ -125,7 +125,7 @@ class OwnedPods:
         self._record_event(owner, "Normal", "SuccessfulCreate", f"Created pod: {name_of(pod)}")
 
     async def delete(self, owner: Object, pods: Sequence[Object]) -> None:
-        """Delete pods all at once; raises the first ApiError after all were tried."""
+        """Delete pods concurrently; raises the first ApiError after all were tried."""
         key, now = key_of(owner), self._context.now()
         for pod in pods:
             self._expectations.expect_deletion(key, uid_of(pod), now)

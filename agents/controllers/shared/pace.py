@@ -1,7 +1,7 @@
-"""Reconciles objects that have many others less often, while those change one after the other.
+"""Rate-limits the reconciles of objects whose many dependents change in quick succession.
 
-A reconcile looks at all pods of a workload or Service, and writes what they have become together.
-In a roll-out of 1,000 pods that would be done for nearly each of them.
+A reconcile examines all pods of a workload or Service, and writes their aggregate state.  In a
+rollout of 1,000 pods that would happen for nearly every pod.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-# An object with up to so many others is reconciled at once.
+# An object with up to so many others is reconciled immediately.
 FEW: Final = 20
 # The rest for each of the others: many times what it takes to look at one, as what is written then
 # goes to every node.
@@ -24,7 +24,7 @@ MAX_REST_S: Final = 2.0
 
 
 class Pace:
-    """Tells how long an object has to wait; the first change after a rest is handled at once."""
+    """Computes how long an object must wait; the first change after an idle period has no delay."""
 
     def __init__(self, now: Callable[[], float], each_s: float = REST_EACH_S) -> None:
         """``now`` gives seconds; ``each_s`` is the rest for each of the others."""

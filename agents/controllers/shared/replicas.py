@@ -1,4 +1,4 @@
-"""Keeps the pods of each ReplicaSet or ReplicationController at the number it asks for."""
+"""Keeps the pods of each ReplicaSet or ReplicationController at the desired number."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The pods behind Services.
 
-Finding the Services of a pod takes as long as it has labels, and finding the pods of a Service as
-long as there are pods with one of its labels; the numbers of others do not matter.
+Finding a pod's Services is linear in its labels, and finding a Service's pods is linear in the pods
+with one of its labels, regardless of the size of the cluster.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class ServicePods:
         queue: WorkQueue,
         on_change: Callable[[str, str], None] = lambda service, pod: None,
     ) -> None:
-        """``on_change`` is told the Service's key and the pod's name, "" if it is the Service."""
+        """``on_change`` receives the Service's key and the pod's name, "" if it is the Service."""
         self._queue = queue
         self._on_change = on_change
         self._services = context.informer(SERVICES)
@@ -67,7 +67,7 @@ class ServicePods:
         return self._seen.setdefault(key, SeenPods())
 
     def _on_pod(self, event: str, old: Object | None, new: Object | None) -> None:
-        # A pod without an address is no endpoint: most changes of pods that start concern nobody.
+        # A pod without an address is no endpoint: most changes of pods that start are irrelevant.
         addressed = [pod for pod in (old, new) if pod is not None and _has_address(pod)]
         if len(addressed) == 2 and _endpoint_part(addressed[0]) == _endpoint_part(addressed[1]):
             return

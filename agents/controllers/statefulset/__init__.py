@@ -1,1 +1,1 @@
-"""StatefulSets: pods with names and claims of their own."""
+"""StatefulSets: pods with stable names and dedicated claims."""

@@ -1,7 +1,7 @@
 """The pods and claims of a StatefulSet; a reconciler.
 
-Source: k8s.io/kubernetes/pkg/controller/statefulset.  Pods are made in order and deleted in the
-opposite one, each when those before it are available; with the policy Parallel all at once.
+Source: k8s.io/kubernetes/pkg/controller/statefulset.  Pods are created in order and deleted in
+reverse, each when those before it are available; with the policy Parallel concurrently.
 """
 
 from __future__ import annotations

@@ -107,7 +107,7 @@ class StatefulSetLoop:
         lowest = partition_of(owner)
         current = (owner.get("status") or {}).get("currentRevision")
         if lowest is not None and ordinal < lowest and current not in (None, revision):
-            # A pod below the partition is made anew as it was.
+            # A pod below the partition is recreated from its old revision.
             old = next((each for each in revisions if name_of(each) == current), None)
             if old is not None:
                 template, revision = old["data"]["spec"]["template"], current

@@ -1,4 +1,4 @@
-"""One scheduling decision: filter, then score, else look for pods that can make room; pure.
+"""One scheduling decision: filter, then score, else look for pods to preempt; pure.
 
 In clusters of more than 100 nodes a pod gets the best of some that fit, as upstream does
 (numFeasibleNodesToFind in pkg/scheduler/schedule_one.go): of 1,000 nodes, 420 are enough.
@@ -44,7 +44,7 @@ NO_CLAIMS: Final = PodClaims()
 class Decision(NamedTuple):
     """The chosen node; if it is "", ``message`` is the text of the FailedScheduling event.
 
-    ``preemption`` then says which pods have to leave, for the pod to fit later.
+    ``preemption`` then names the victims to evict for the pod to fit later.
     """
 
     node: str
@@ -105,7 +105,7 @@ def _preempt(
     claims: PodClaims,
     budgets: Budgets,
 ) -> tuple[Preemption | None, str | Sequence[Sequence[str]]]:
-    """Find pods of a lower priority that can leave, or say why there are none."""
+    """Find victims of lower priority, or explain why there are none."""
     if pod.spec.get("preemptionPolicy") == "Never":
         return None, NEVER
     if cluster.waits_for_victims(pod.uid):

@@ -41,7 +41,7 @@ class Storage(NamedTuple):
 
 
 class PodClaims(NamedTuple):
-    """``problem`` says why no node will do; "" if one may.
+    """``problem`` explains why no node will do; "" if one may.
 
     ``volumes`` are those that the pod has already, ``waiting`` the claims that get theirs on the
     pod's node once it is chosen.  ``assumed`` are the nodes that were chosen for those claims on

@@ -1,7 +1,7 @@
 """The scheduler's cache: nodes, and the resources that their pods use; pure.
 
 A pod is counted on its node as soon as it is scheduled (assumed), long before the watch reports the
-binding.  Without that, many pods created at once would all get the same node. Source:
+binding.  Without that, many pods created together would all get the same node. Source:
 k8s.io/kubernetes/pkg/scheduler/internal/cache.
 """
 

@@ -89,7 +89,7 @@ def fit_error(
 ) -> str:
     """The FailedScheduling text for the reasons of each node (framework.FitError).
 
-    ``preemption`` says why no pods were made to leave, for each node or for all; "" if some were.
+    ``preemption`` explains why no pods were preempted, for each node or for all; "" if some were.
     """
     if not total:
         return "no nodes available to schedule pods"

@@ -1,9 +1,8 @@
-"""What a pod finds on one node, whatever the others are like; pure.
+"""Caches a pod's filter and score results that depend on one node only; pure.
 
-Of 1,000 equal pods each would look at every node, though only one node has changed since the last
-pod.  So a node keeps what was found on it until it or its pods change, for all pods that are alike:
-those that ask for the same, whatever their names.  Upstream has this since 1.35 (opportunistic
-batching).
+Each of 1,000 equal pods would evaluate every node, though only one node has changed since the last
+pod.  So a node caches its results until it or its pods change, for all pods with the same
+requirements, regardless of their names.  Upstream has this since 1.35 (opportunistic batching).
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ MAX_KEPT: Final = 16
 
 
 class Finding(NamedTuple):
-    """``against`` says why the pod cannot run there, see ``reasons_not_to_fit``.
+    """``against`` explains why the pod cannot run there, see ``reasons_not_to_fit``.
 
     The others are parts of the node's score: the taints that ask the pod to stay away, the weights
     of the wishes it fulfils, and 0 to 200 for what it has left.

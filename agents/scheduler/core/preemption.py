@@ -1,8 +1,8 @@
-"""Which pods have to go for one of a higher priority; pure.
+"""Selects the victims to preempt for a pod of higher priority; pure.
 
-On each node that is only too full, all pods of a lower priority are taken away in thought, and as
-many as possible are put back, the most important first.  The node where this hurts least is chosen.
-Source: k8s.io/kubernetes/pkg/scheduler/framework/{preemption,plugins/defaultpreemption}.
+On each node that only lacks resources, all pods of lower priority are tentatively removed, and as
+many as possible restored, the most important first.  The least disrupted node is chosen.  Source:
+k8s.io/kubernetes/pkg/scheduler/framework/{preemption,plugins/defaultpreemption}.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ def find_victims(
 ) -> tuple[Preemption | None, list[Sequence[str]]]:
     """Return the best way, or for each candidate why there is none.
 
-    ``refusals`` says why the pod does not fit on a node with other pods than it has now.
+    ``refusals`` explains why the pod does not fit on a node with other pods than it has now.
     """
     found: list[Preemption] = []
     reasons: list[Sequence[str]] = []

@@ -1,9 +1,8 @@
-"""Where a pod would rather run: near or far from others, and evenly spread; pure.
+"""Scores preferred pod affinity, anti-affinity and topology spread; pure.
 
 Source: k8s.io/kubernetes/pkg/scheduler/framework/plugins/{interpodaffinity,podtopologyspread}.
-Pods without constraints of their own are spread as upstream's defaults say: over nodes, and less
-strictly over zones.  There the pods of one controller belong together, upstream those of a Service,
-too.
+Pods without constraints get upstream's default spread: over nodes, and less strictly over zones.
+It groups pods by controller; upstream also groups them by Service.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class SchedulingQueue:
         return len(self._entries)
 
     def add(self, pod: PodInfo) -> None:
-        """Add a new or changed pod; a changed one is tried again at once."""
+        """Add a new or changed pod; a changed one is tried again immediately."""
         entry = self._entries.get(pod.uid)
         if entry is None:
             entry = self._entries[pod.uid] = _Entry(pod)

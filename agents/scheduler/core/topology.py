@@ -1,9 +1,9 @@
 """Pod affinity, anti-affinity and topology spread constraints; pure.
 
-Here are the rules that must hold: required affinity and anti-affinity, also that of pods already
-placed, and spread constraints with ``DoNotSchedule``.  For wishes see ``preferences``.  A term's
-namespaces are those it lists, all for an empty ``namespaceSelector``, else the pod's own.
-Source: k8s.io/kubernetes/pkg/scheduler/framework/plugins/{interpodaffinity,podtopologyspread}.
+The hard constraints: required affinity and anti-affinity, also that of pods already placed, and
+spread constraints with ``DoNotSchedule``.  For soft ones see ``preferences``.  A term's namespaces
+are those it lists, all for an empty ``namespaceSelector``, else the pod's own.  Source:
+k8s.io/kubernetes/pkg/scheduler/framework/plugins/{interpodaffinity,podtopologyspread}.
 """
 
 from __future__ import annotations

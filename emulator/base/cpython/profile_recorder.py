@@ -60,7 +60,7 @@ class Coverage:
 
 
 class ProfileRecorder:
-    """Writes the profile file when a node ends.
+    """Writes the profile file when a node exits.
 
     A profile that was recorded without pods is used until a node has pods; the next cluster then
     records a new one.
@@ -79,7 +79,7 @@ class ProfileRecorder:
         self._until_ready: list[FunctionType] = []
 
     async def record(self, node: Role, env: RoleEnv) -> None:
-        """Run the node; when it ends, save which functions it ran, unless it never was ready."""
+        """Run the node; when it exits, save which functions it ran, unless it never was ready."""
         ready = False
 
         def on_ready(info: str) -> None:

@@ -1,6 +1,6 @@
-"""Files in the user's cache folder: what one cluster learnt, for the next ones.
+"""Files in the user's cache directory, which one cluster writes for later ones.
 
-Whatever is missing, damaged or cannot be written only costs time or memory, so nobody reports it.
+A missing, damaged or unwritable file only costs time or memory, so it is not reported.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Final
 
 from podwire.emulator.base.files.user_files import cache_path
 
-# The oldest files are removed, since nobody cleans up after an installation that was removed.
+# The oldest files are removed, since nothing cleans up after an installation that was removed.
 MAX_FILES: Final = 16
 # Folders of bytecode, one for each installation and Python, have 15 MB each.
 MAX_BYTECODE: Final = 3
@@ -47,7 +47,7 @@ def write_user_file(path: Path, data: bytes, kind: str) -> None:
 
     Only the newest files remain of those with ``kind`` in their names.
     """
-    # Needed when something was learnt, but not to start a cluster.
+    # Needed when something is cached, but not to start a cluster.
     from podwire.emulator.base.files.replace_file import replace_file
 
     folder = path.parent
@@ -69,7 +69,7 @@ def keep_bytecode() -> None:
     """Keep the bytecode of modules that are imported from now on in the user's cache folder.
 
     Without bytecode each start takes a second longer.  Many containers forbid Python to write it
-    beside the modules, or the installation is read-only.
+    next to the modules, or the installation is read-only.
     """
     cache = cache_folder()
     if cache is None or not belongs_to_user(cache):

@@ -1,4 +1,4 @@
-"""A small file of what a process must know after its next start."""
+"""A small file of state that must survive a restart of its process."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     import logging
     from pathlib import Path
 
-# A full disk has space again when somebody has made some: within seconds is soon enough.
+# A full disk may have space again at any time; noticing it within seconds is enough.
 RETRY_S: Final = 1.0
 
 

@@ -1,4 +1,4 @@
-"""Reads small files that are asked for again and again, and hardly ever change."""
+"""Reads and caches small files that are read often and rarely change."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ MAX_FILES: Final = 16
 
 
 def read_file(path: str) -> str:
-    """The text of a file, which is read again only if somebody has written it; raises OSError.
+    """The text of a file, which is read again only if it has changed; raises OSError.
 
     An unchanged file has the same object, for which the results of cached functions are found at
     once.

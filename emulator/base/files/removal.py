@@ -1,4 +1,4 @@
-"""Removes files of one's own, also where they forbid it."""
+"""Removes the user's files even if their permissions forbid it."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Reads text files that users write, in the encodings that common editors use.
 
 Cluster files, resources and configuration files may be in UTF-8, UTF-16 or UTF-32, with or without
-a byte order mark, and with any line ends.
+a byte order mark, and with any line endings.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from podwire.emulator.base.errors import UsageError
 STDIN: Final = "-"
 # A hundred times the largest manifest; a longer file is a device or the wrong one.
 MAX_BYTES: Final = 64 * 1024 * 1024
-# The most common encoding beside UTF-8.  It is only suggested, never assumed.
+# The most common encoding after UTF-8.  It is only suggested, never assumed.
 _LIKELY_ENCODING: Final = "WINDOWS-1252"
 # Characters that are in no text, but appear when other data is decoded as UTF-16.
 _NOT_TEXT: Final = re.compile("[\0\ufffe\uffff]")
@@ -26,7 +26,7 @@ _MAX_WORD: Final = 30
 
 
 def read_text_file(name: str) -> str:
-    """Return the text of a file, or of standard input for ``-``, with Unix line ends.
+    """Return the text of a file, or of standard input for ``-``, with Unix line endings.
 
     Raises UsageError with the file's name and how to correct it.
     """

@@ -1,4 +1,4 @@
-"""Reads files in the user's cache folder.
+"""Reads files in the user's cache directory.
 
 It imports almost nothing, because ``interned_strings.py`` uses it before a cluster's imports.
 """

@@ -1,10 +1,10 @@
 """YAML loaders that read plain values as kubectl does, with limits for aliases and depth.
 
-PyYAML alone takes ``2024-05-01`` for a date, ``22:22`` for 1342 and ``1e3`` for text, and refuses
-``=``.  go-yaml, which Kubernetes' tools use, reads text, text, a number and text.
+PyYAML reads ``2024-05-01`` as a date, ``22:22`` as 1342 and ``1e3`` as a string, and rejects ``=``.
+go-yaml, which Kubernetes' tools use, reads a string, a string, a number and a string.
 
-A few lines of aliases of aliases stand for gigabytes.  PyYAML is quick with most of them, for all
-aliases of an anchor share one object; whoever walks through the document or copies it is not.
+A few lines of nested aliases can expand to gigabytes.  PyYAML loads most of them quickly, because
+all aliases of an anchor share one object, but traversing or copying the document is slow.
 """
 
 from __future__ import annotations
@@ -100,11 +100,11 @@ for _name, _pattern, _starts in _PLAIN:
 
 
 class RepeatedKeyError(yaml.constructor.ConstructorError):
-    """A key stands twice in a mapping."""
+    """A key occurs twice in a mapping."""
 
 
 class _Unique(_Limited):
-    """Also refuses a key that stands twice in a mapping, as kubectl does: one would be ignored."""
+    """Also rejects a key that stands twice in a mapping, as kubectl does: one would be ignored."""
 
     _seen: set[int]
 
@@ -129,7 +129,7 @@ class _Unique(_Limited):
 
 
 class Loader(_Limited, yaml.SafeLoader):
-    """PyYAML's own parser, whose errors say more."""
+    """PyYAML's own parser, whose errors are more detailed."""
 
 
 class FastLoader(_Limited, _FAST):  # type: ignore[misc, valid-type]

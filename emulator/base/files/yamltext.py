@@ -1,4 +1,4 @@
-"""Parses YAML that users write, with errors of one line that say where and why."""
+"""Parses user-written YAML, with one-line errors that give the position and the cause."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _SPECIAL_SPACE: Final = re.compile("[\u00a0\u2000-\u200b\u202f\u205f\u3000]")
 def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
     """Return all documents of the text, None for an empty one; JSON is YAML, too.
 
-    Of a key that stands twice in a mapping the last value counts if ``repeated_keys`` are allowed.
+    The last value of a duplicate key in a mapping wins if ``repeated_keys`` are allowed.
     Raises UsageError that begins with the position: ``line 3, column 5: …``.
     """
     fast, loader = (FastLoader, Loader) if repeated_keys else (FastUniqueLoader, UniqueLoader)
@@ -36,7 +36,7 @@ def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
         check_structure(text, MAX_VALUES)
         with contextlib.suppress(yaml.YAMLError):
             return list(yaml.load_all(text, fast))
-        return list(yaml.load_all(text, loader))  # its errors say more
+        return list(yaml.load_all(text, loader))  # its errors are more detailed
     except yaml.YAMLError as error:
         raise UsageError(_describe(error, text)) from None
     except RecursionError:
@@ -54,7 +54,7 @@ def repeated_key(text: str) -> str:
     except RepeatedKeyError as error:
         return _describe(error, text)
     except (yaml.YAMLError, RecursionError, AttributeError, ValueError):
-        pass  # load_yaml says it
+        pass  # load_yaml reports it
     return ""
 
 

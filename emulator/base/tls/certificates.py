@@ -91,7 +91,7 @@ def read_certificate(path: Path) -> x509.Certificate | None:
 
 
 def write_certificate(path: Path, certificate: x509.Certificate) -> None:
-    """Replace a certificate; other processes may be reading the old one meanwhile."""
+    """Replace a certificate; other processes may be reading the old one concurrently."""
     replace_file(path, certificate.public_bytes(serialization.Encoding.PEM))
 
 

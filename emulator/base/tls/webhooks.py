@@ -1,4 +1,4 @@
-"""TLS to webhooks and extension servers: certificates are checked as Go does, and in its words."""
+"""TLS to webhooks and extension servers, with Go's certificate checks and error messages."""
 
 from __future__ import annotations
 

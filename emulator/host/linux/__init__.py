@@ -1,1 +1,1 @@
-"""Real Linux beside the emulated one: network namespaces, and the programs that run in them."""
+"""Real Linux network namespaces, and the real programs that run in them."""

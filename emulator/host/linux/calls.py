@@ -1,6 +1,6 @@
-"""Linux's calls that Python 3.11 lacks, or only a build for old systems such as conda's, by ctypes.
+"""ctypes wrappers for system calls missing in Python 3.11 or in builds such as conda's.
 
-Only the standard library is imported here and in what the runner imports: its start must be quick.
+This module and the runner's other imports use only the standard library, for a fast start.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ ALL_SEALS: Final = 1 | 2 | 4 | 8
 # memfd_create(2)
 _MFD_CLOEXEC: Final = 1
 _MFD_ALLOW_SEALING: Final = 2
-# The same on all processors; glibc has functions for them since 2.36.
+# The same on all architectures; glibc has functions for them since 2.36.
 _SYS_PIDFD_SEND_SIGNAL: Final = 424
 _SYS_PIDFD_OPEN: Final = 434
 
@@ -58,7 +58,7 @@ def _check(result: int, what: str) -> None:
 
 
 def pidfd_open(pid: int) -> int:
-    """A descriptor that is readable when the process has ended."""
+    """A descriptor that is readable when the process has exited."""
     descriptor: int = _libc.syscall(_SYS_PIDFD_OPEN, pid, 0)
     _check(descriptor, "pidfd_open")
     return descriptor

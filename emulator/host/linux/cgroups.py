@@ -1,8 +1,8 @@
-"""Limits the processor time of containers by control groups, where the kernel grants some.
+"""Limits the CPU time of containers with cgroups, if one is delegated to the user.
 
-An ordinary user may make groups below one that was delegated: its folder belongs to the user, and
-has the controller ``cpu`` (Linux's Documentation/admin-guide/cgroup-v2.rst).  Its processes must
-then be in a group of their own, for only leaves have processes.
+An unprivileged user may create cgroups below a delegated one, whose directory belongs to the user
+and has the ``cpu`` controller (Linux's Documentation/admin-guide/cgroup-v2.rst).  Its processes
+must then move to a separate cgroup, because only leaves may contain processes.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ class CpuCgroups:
     """The groups of one node's containers."""
 
     def __init__(self, folder: Path, owner: str) -> None:
-        """``folder`` is a delegated group; ``owner`` tells these groups from those of others."""
+        """``folder`` is a delegated group; ``owner`` distinguishes these cgroups from others."""
         self._folder = folder
         self._prefix = f"podwire-{zlib.crc32(owner.encode()):08x}-"
         for old in folder.glob(f"{self._prefix}*"):  # of a node that was killed
             self.remove(old)
 
     def make(self, name: str, cpus: float) -> Path:
-        """A group whose processes get so many processors' time; raises OSError."""
+        """Create a cgroup limited to the given number of CPUs; raises OSError."""
         if "cpu" not in (self._folder / "cgroup.subtree_control").read_text().split():
             self._share_out()
         group = self._folder / (self._prefix + name)
@@ -77,6 +77,6 @@ class CpuCgroups:
 
     @staticmethod
     def remove(group: Path) -> None:
-        """Remove a group whose processes have ended."""
+        """Remove a group whose processes have exited."""
         with contextlib.suppress(OSError):  # the last is about to end; the next node removes it
             group.rmdir()

@@ -1,4 +1,4 @@
-"""What a program of an image may not do: the last steps before it is executed."""
+"""Restricts the privileges of an image's program just before it is executed."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Processes that the runner starts in a sandbox: containers, and further programs in them.
 
-The node says what is mounted; here is only how a process gets there.  The first process of a
-container is process 1 of its own PID namespace, so all others end with it.
+The node specifies the mounts; this module only sets up the process.  A container's first process is
+PID 1 of a dedicated PID namespace, so all others terminate with it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from podwire.emulator.host.linux.program import PYTHON_IGNORES, find_program
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-# What a container has of its own beside the sandbox's.
+# The namespaces of a container in addition to the sandbox's.
 OWN: Final = calls.NEWNS | calls.NEWCGROUP
 ALL: Final = OWN | calls.NEWNET | calls.NEWUTS | calls.NEWIPC
 # asm-generic/ioctls.h
@@ -50,9 +50,9 @@ class Program(NamedTuple):
     env: Mapping[str, str]
     cwd: str = "/"
     tty: bool = False
-    # The folder of its control group, "" for that of the runner.
+    # The directory of its cgroup, "" for the runner's.
     group: str = ""
-    # The fields of ``Rights`` for an image's program; None for programs of this machine.
+    # The fields of ``Rights`` for an image's program; None for programs of the host.
     rights: Mapping[str, Any] | None = None
 
 

@@ -1,8 +1,8 @@
-"""The cable between an emulated network namespace and the real one beside it.
+"""The link between an emulated network namespace and its host network namespace.
 
-Both have the same addresses.  What a real program sends enters the emulated namespace as if a
-socket there had made it; what arrives there and no emulated socket wants goes to the real programs.
-So routes, rules, captures and faults work on their packets as on all others.
+Both have the same addresses.  Packets of real programs enter the emulated namespace as if a local
+socket had sent them; received packets without an emulated socket go to the real programs.  Routes,
+rules, captures and faults therefore apply to them as to all others.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class HostLink(LocalDelivery):
         loop: asyncio.AbstractEventLoop,
         on_closed: Callable[[], None],
     ) -> None:
-        """Plug it in; ``on_closed`` is told when the cable or the namespace is gone."""
+        """Connect the link; ``on_closed`` is called when the link or the namespace is gone."""
         self._descriptor = descriptor
         self._ns = ns
         self._loop = loop
@@ -59,7 +59,7 @@ class HostLink(LocalDelivery):
         loop.add_reader(descriptor, self._read)
 
     def unplug(self) -> None:
-        """Take the cable out; the emulated sockets go on."""
+        """Disconnect the link; the emulated sockets keep working."""
         if self._descriptor < 0:
             return
         self._loop.remove_reader(self._descriptor)

@@ -1,4 +1,4 @@
-"""The real network namespaces of a node: one beside each emulated one that needs it."""
+"""A node's host network namespaces: one for each emulated namespace that needs it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ FOLLOW_S: Final = 0.5
 class Started(NamedTuple):
     """A program; ``ended`` gets its exit code, ``terminal`` is the master of its tty or -1.
 
-    ``pid`` is its number for the runner, ``process`` that of this machine.
+    ``pid`` is its number for the runner, ``process`` that of the host.
     """
 
     pid: int
@@ -80,9 +80,9 @@ class HostNamespaces:
         return self._runner.first_user
 
     async def get(self, ns: NetNs, hostname: str) -> HostNamespace:
-        """The twin of a namespace, made if need be.
+        """Return the host network namespace of ``ns``, and create it if needed.
 
-        Raises PodwireError if this machine does not allow it, UsageError if ``ns`` has no eth0.
+        Raises PodwireError if the host does not allow it, UsageError if ``ns`` has no eth0.
         """
         async with self._lock:
             found = self._host_namespaces.get(ns.name)
@@ -140,7 +140,7 @@ class HostNamespaces:
         return Started(response["pid"], ended, terminal, response["process"])
 
     def kill(self, pid: int, number: int) -> None:
-        """Send a signal to such a program; raises RunnerError if the runner has ended."""
+        """Send a signal to such a program; raises RunnerError if the runner has exited."""
         if self._runner is None:
             raise RunnerError(0, "the runner of real programs has exited")
         self._runner.notify("kill", pid=pid, signal=number)
@@ -167,7 +167,7 @@ class HostNamespaces:
     def _end(self, name: str) -> None:
         """Have the runner forget a sandbox."""
         if self._runner is not None:
-            with contextlib.suppress(RunnerError):  # it hangs, and gives all up when it ends
+            with contextlib.suppress(RunnerError):  # it hangs; its exit frees everything
                 self._runner.notify("end", name=name)
 
     def _close_unused(self) -> None:
@@ -175,7 +175,7 @@ class HostNamespaces:
             self._runner.close()
 
     def _runner_ended(self) -> None:
-        """Without it no real program of the node has a network: the cables are pulled out."""
+        """Without it no real program of the node has a network: the links are disconnected."""
         self._runner = None
         exits, self._exits = self._exits, {}
         for ended in exits.values():

@@ -1,7 +1,7 @@
-"""The file system of a container whose image is real.
+"""The root file system of a container with a real image.
 
-Everything below ``/`` is the image's, so nothing may be looked up there from outside: its links
-could lead anywhere.  Mounts are made from within, and their sources are opened before.
+Everything below ``/`` belongs to the image, so no path may be resolved there from outside: its
+symlinks could point anywhere.  Mounts are created from inside, with sources opened in advance.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def _open_below(source: str, below: str) -> int:
         except FileNotFoundError:
             os.mkdir(part, dir_fd=found)
             inner = os.open(part, flags, dir_fd=found)
-            # Whoever may write to the volume may write there.
+            # Any user who may write to the volume may write there.
             os.chmod(f"/proc/self/fd/{inner}", stat.S_IMODE(os.stat(found).st_mode))
         os.close(found)
         found = inner
@@ -122,7 +122,7 @@ def _open_below(source: str, below: str) -> int:
 def _give_to_group(top: int, group: int, *, writable: bool) -> None:
     """Let a group use a volume, as ``fsGroup`` asks; new files in its folders are the group's.
 
-    Programs of other pods may change the volume meanwhile: no link is followed.
+    Programs of other pods may change the volume concurrently: no link is followed.
     """
     if os.stat(top).st_gid == group:
         return  # an earlier container had it

@@ -1,4 +1,4 @@
-"""Ends programs whose network is gone."""
+"""Terminates programs whose network was removed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-# ``podwire join`` ends its own program, and says why.
+# ``podwire join`` terminates its own program, and reports why.
 FIRST_S: Final = 1.0
 # How long programs get between SIGHUP, as when a terminal is closed, and SIGKILL.
 GRACE_S: Final = 2.0
@@ -24,7 +24,7 @@ def programs_in(namespaces: Collection[int], kind: str = "net") -> list[int]:
     found = []
     for name in os.listdir("/proc"):
         if name.isdigit():
-            # It may end meanwhile, or be another user's.
+            # It may have exited, or be another user's.
             with contextlib.suppress(OSError):
                 if os.stat(f"/proc/{name}/ns/{kind}").st_ino in namespaces:
                     found.append(int(name))
@@ -52,7 +52,7 @@ def end_programs(
 def kill_all_in(mounts: int) -> bool:
     """Kill the processes of a container by its mount namespace; False if there are none.
 
-    They may fork meanwhile: call it until it finds none.
+    They may fork at any time: call it until it finds none.
     """
     found = programs_in((mounts,), "mnt")
     for pid in found:

@@ -1,6 +1,6 @@
-"""The real end of a cable: a network device whose frames a descriptor carries, and its settings.
+"""The host side of a ``HostLink``: a network device behind a file descriptor, and its settings.
 
-All of this works on the network namespace that this process is in.
+All functions act on the calling process's network namespace.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def open_tap(name: str) -> int:
 def open_veth(name: str) -> int:
     """The same without a device file: a veth, whose far end a packet socket reads.
 
-    The far end is in a network namespace of its own, which only the socket keeps.
+    The far end is in a separate network namespace, which only the socket keeps.
     """
     here = os.open("/proc/self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
@@ -80,7 +80,7 @@ def open_veth(name: str) -> int:
 
 
 def open_device(name: str) -> int:
-    """Make the device in the first way that this machine allows."""
+    """Make the device in the first way that the host allows."""
     try:
         return open_tap(name)
     except OSError:

@@ -1,7 +1,7 @@
-"""Process 1 of a pod whose containers see each other's processes.
+"""PID 1 of a pod whose containers share a process namespace.
 
-Like Kubernetes' ``pause`` it only takes over orphans.  Whatever the containers may do, they cannot
-look into it: the runner, of which it is a fork, cannot be traced.
+Like Kubernetes' ``pause``, it only adopts orphans.  No container can inspect it, whatever its
+privileges: it is a fork of the runner, which cannot be traced.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Runs a program of this machine in a real network namespace.
+"""Runs a host program in a real network namespace.
 
-Terminal, directory, files and signals are the caller's; only the network is another one, and the
-host's files that name it.  Nothing of this is left on the disk.
+Terminal, directory, files and signals are the caller's; only the network and the host's network
+configuration files differ.  Nothing is left on disk.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Joined(NamedTuple):
 
 
 class ProgramEnd(NamedTuple):
-    """``code`` is as in a shell; ``lost`` if the program ended because the network was gone."""
+    """``code`` is as in a shell; ``lost`` if the program was killed with its network."""
 
     code: int
     lost: bool = False
@@ -56,7 +56,7 @@ def run_program(
 ) -> ProgramEnd:
     """Run a program to its end; ``gone`` becomes readable when its network is gone.
 
-    Raises OSError if it cannot be started; ``filename`` says what failed.
+    Raises OSError if it cannot be started; ``filename`` names what failed.
     """
     errors, report = os.pipe()
     child = os.fork()
@@ -94,7 +94,7 @@ def _signal(child: int, number: int) -> None:
 
 def _stop_like(child: int) -> None:
     """Stop when the program has stopped itself, so that the shell knows; ``fg`` continues both."""
-    with contextlib.suppress(ChildProcessError):  # it has ended
+    with contextlib.suppress(ChildProcessError):  # it has exited
         if os.waitid(os.P_PID, child, os.WSTOPPED | os.WNOHANG) is not None:
             os.kill(os.getpid(), signal.SIGSTOP)
 

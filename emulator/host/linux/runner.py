@@ -1,35 +1,35 @@
 """The runner: a process that owns the real network namespaces of one node.
 
 It has a user namespace in which the cluster's user is root, and a PID namespace above all that it
-will start, so its end is theirs.  The node and it exchange JSON over a SOCK_SEQPACKET socket, with
-descriptors beside it:
+will start, so they terminate with it.  It exchanges JSON and file descriptors with the node over a
+SOCK_SEQPACKET socket:
 
     runner → node   {"ready": true, "first_user"}, with its user namespace; or {"errno", "error"},
-                    and it ends
+                    and it exits
     node → runner   {"id", "op", …}
     runner → node   {"id", …}, or {"id", "errno", "error"}
 
-    op              fields             answer
-    sandbox         name, hostname,    the cable and the network namespace, as descriptors
+    op              fields             response
+    sandbox         name, hostname,    the link and the network namespace, as descriptors
                     interface
     follow          name, interface    the interface has other addresses, routes or another MTU
     end             name
-    run             sandbox, argv,     {"pid", "process"}: its number here, and on the machine; the
+    run             sandbox, argv,     {"pid", "process"}: its PID here, and on the host; the
                                        terminal's master if it has a "tty"
                     env, cwd, tty,
                     root, mounts; the standard streams as descriptors
                     With image and rights, see ``image_roots.py`` and ``confinement.py``, it is a
                     program of a container image.  Its "processes" are its "own" (the default),
                     "shared" by the sandbox, or those of the container with that pid; "group" is
-                    the folder of its control group.
+                    the directory of its cgroup.
     exec            pid, argv, env,    the same, for one more program in the container of ``pid``
                     cwd, tty, rights; streams
     kill            pid, signal
 
-When a program ends that ``run`` or ``exec`` has started, the node is told {"exit": pid, "code"}.
+When a program started by ``run`` or ``exec`` exits, the node receives {"exit": pid, "code"}.
 
 A second process stays outside of these namespaces.  Programs that others have started in them, as
-``podwire join`` does, are not the runner's children: when their network is gone, this process ends
+``podwire join`` does, are not the runner's children: when their network is gone, this process kills
 them.
 """
 
@@ -64,9 +64,9 @@ MAX_MESSAGE: Final = 1 << 20
 MAX_DESCRIPTORS: Final = 8
 OWN_NAMESPACES: Final = calls.NEWPID | calls.NEWNET | calls.NEWNS | calls.NEWUTS | calls.NEWIPC
 # Processes and threads of a node's real programs, as one of them may fork without end.  Kubelets
-# have such a limit where podPidsLimit says so.
+# have such a limit where podPidsLimit is set.
 MAX_PROCESSES: Final = 8192
-# What a sandbox has of its own, and the files of /proc/self/ns.
+# The dedicated namespaces of a sandbox, and the files of /proc/self/ns.
 SANDBOX_KINDS: Final = {"net": calls.NEWNET, "uts": calls.NEWUTS, "ipc": calls.NEWIPC}
 
 
@@ -98,14 +98,14 @@ class Runner:
     """Serves the requests of one node."""
 
     def __init__(self, node: socket.socket, living: int) -> None:
-        """``living`` is a pipe that is told which network namespaces there are."""
+        """``living`` is a pipe that receives the list of existing network namespaces."""
         self._node = node
         self._living = living
         self._home = {kind: own_namespace(kind) for kind in SANDBOX_KINDS}
         self._home_pids = own_namespace("pid")
         # The descriptors of started programs, by their numbers.
         self._programs: dict[int, int] = {}
-        # Those of them that nobody has asked for.
+        # Those of them that were not requested.
         self._pauses: set[int] = set()
         self._events = select.poll()
         self.sandboxes: dict[str, Sandbox] = {}
@@ -121,7 +121,7 @@ class Runner:
     def sandbox(
         self, streams: Sequence[int], name: str, hostname: str, interface: dict[str, Any]
     ) -> Response:
-        """Make a pod's or node's namespaces, and the cable to the emulated side."""
+        """Create a pod's or node's namespaces, and the link to the emulated side."""
         calls.unshare(calls.NEWNET | calls.NEWUTS | calls.NEWIPC)
         try:
             link_fd = link_device.open_device(interface["name"])
@@ -220,19 +220,19 @@ class Runner:
         return response, [] if started.terminal < 0 else [started.terminal]
 
     def _watch_end(self, pid: int) -> int:
-        """Have ``_ended`` called when a child ends; returns its descriptor."""
+        """Have ``_ended`` called when a child exits; returns its descriptor."""
         descriptor = self._programs[pid] = calls.pidfd_open(pid)
         self._events.register(descriptor, select.POLLIN)
         return descriptor
 
     def kill(self, streams: Sequence[int], pid: int, signal: int) -> Response:
-        """Send a signal; it is no error if the program has ended."""
+        """Send a signal; it is no error if the program has exited."""
         if pid in self._programs:
             os.kill(pid, signal)
         return {}, []
 
     def _ended(self, descriptor: int) -> None:
-        """Tell the node of a program that has ended."""
+        """Tell the node of a program that has exited."""
         pid = next(pid for pid, each in self._programs.items() if each == descriptor)
         self._events.unregister(descriptor)
         del self._programs[pid]
@@ -301,7 +301,7 @@ def failure(error: OSError) -> dict[str, Any]:
 
 
 def send(to: socket.socket, message: dict[str, Any], descriptors: list[int]) -> None:
-    """Send a message; nobody may be there any more."""
+    """Send a message; the node may already be gone."""
     with contextlib.suppress(BrokenPipeError, ConnectionResetError):
         socket.send_fds(to, [json.dumps(message).encode()], descriptors)
 
@@ -361,7 +361,7 @@ def _found(node: socket.socket, living: int, adopted_out: int, adopted_in: int) 
 def _limit_processes() -> None:
     """Set before the user namespace is made, the limit holds for all in it together.
 
-    The kernel compares it with all that the user runs on this machine.
+    The kernel compares it with all that the user runs on the host.
     """
     with open("/proc/loadavg") as file:
         running = int(file.read().split()[3].partition("/")[2])
@@ -372,7 +372,7 @@ def _limit_processes() -> None:
 
 
 def _watch(living: int) -> None:
-    """End the programs whose network namespace is gone; return when the runner has ended."""
+    """Terminate programs whose network namespace is gone; return when the runner has exited."""
     buffer, inodes = b"", set[int]()
     while True:
         data = os.read(living, MAX_MESSAGE)

@@ -1,4 +1,4 @@
-"""The node's end of its runner."""
+"""The node's client for its runner."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ PROGRAM: Final = (
 # Where to look for programs, and whose runner it is.  The rest may have passwords, which nobody
 # needs there.
 ENVIRONMENT: Final = ("PATH", "PODWIRE_HOME")
-# Requests that wait here while the runner is busy, beside the some 200 that its socket holds.  Each
+# Requests that wait here while the runner is busy, plus about 200 that its socket holds.  Each
 # may have three descriptors, of which a process has 1024 or more.
 MAX_UNSENT: Final = 256
 
 
 class RunnerError(PodwireError):
-    """The runner, or Linux, refused a request; ``errno`` is 0 if the runner has ended."""
+    """The runner, or Linux, rejected a request; ``errno`` is 0 if the runner has ended."""
 
     def __init__(self, errno: int, text: str) -> None:
         super().__init__(text)
@@ -52,7 +52,7 @@ class RunnerError(PodwireError):
 def _spawn(descriptor: int) -> subprocess.Popen[bytes]:
     cache = ("-X", f"pycache_prefix={sys.pycache_prefix}") if sys.pycache_prefix else ()
     copy = _copy_of_interpreter()
-    # Its libraries may be named by their place beside it.
+    # Its libraries may be named relative to its location.
     libraries = {} if copy is None else {"LD_LIBRARY_PATH": f"{sys.base_prefix}/lib"}
     try:
         return subprocess.Popen(
@@ -69,7 +69,7 @@ def _spawn(descriptor: int) -> subprocess.Popen[bytes]:
 
 
 def _copy_of_interpreter() -> int | None:
-    """A descriptor of Python that nobody can write to; None if the user cannot anyway.
+    """A descriptor of Python that is read-only; None if the user cannot anyway.
 
     A program of an image can execute /proc/self/exe, which is the runner's, and then open it as a
     file.  If the user owns it, as in many virtual environments, it could be changed for the host.
@@ -86,7 +86,7 @@ def _copy_of_interpreter() -> int | None:
 
 
 class NoNamespacesError(RunnerError):
-    """This machine does not let the user make namespaces."""
+    """The host does not let the user create namespaces."""
 
 
 class RunnerClient:
@@ -101,7 +101,7 @@ class RunnerClient:
         on_ended: Callable[[], None],
         on_exit: Callable[[int, int], None] = lambda pid, code: None,
     ) -> None:
-        """``on_ended`` is called when the runner has ended, and with it all it had made.
+        """``on_exited`` is called when the runner has ended, and with it all it had made.
 
         ``on_exit`` gets the pid and exit code of each program that ``run`` and ``exec`` started;
         for a short one that may be before ``call`` returns.
@@ -111,7 +111,7 @@ class RunnerClient:
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[int, asyncio.Future[Response]] = {}
         self._unsent: deque[tuple[bytes, list[int]]] = deque()
-        # Programs that had started when nobody waited for them any more.
+        # Programs that had started after their request was cancelled.
         self._unwanted: set[int] = set()
         self._last = 0
         self._socket: socket.socket | None = None
@@ -180,7 +180,7 @@ class RunnerClient:
         try:
             return await response
         except asyncio.CancelledError:
-            if not response.cancelled() and response.exception() is None:  # both at once
+            if not response.cancelled() and response.exception() is None:  # both immediately
                 self._discard_response(*response.result())
             raise
 
@@ -213,7 +213,7 @@ class RunnerClient:
         except BlockingIOError:
             return False
         except (BrokenPipeError, ConnectionResetError):
-            pass  # it has ended, which _read is about to see
+            pass  # it has exited, which _read is about to see
         except OSError as error:
             if error.errno != errno.EMSGSIZE:
                 raise
@@ -231,7 +231,7 @@ class RunnerClient:
         self._loop.remove_writer(self._socket)
 
     def _discard_response(self, message: dict[str, Any], descriptors: Sequence[int]) -> None:
-        """Give back what an answer brought, as nobody waits for it any more."""
+        """Release the resources of a response whose request was cancelled."""
         _close_all(descriptors)
         if "pid" in message:
             self._unwanted.add(message["pid"])
@@ -256,7 +256,7 @@ class RunnerClient:
                 self._on_exit(message["exit"], message["code"])
             return
         future = self._waiting.pop(message.pop("id", 0), None)
-        if future is None or future.done():  # nobody waits any more
+        if future is None or future.done():  # the request was cancelled
             self._discard_response(message, descriptors)
         elif "error" in message:
             future.set_exception(RunnerError(message["errno"], message["error"]))

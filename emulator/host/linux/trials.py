@@ -1,4 +1,4 @@
-"""Finds out what this machine allows by trying it, each time in a process of its own."""
+"""Probes what the host allows by trying each feature in a separate process."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ MAX_ERROR: Final = 4096
 
 
 class Failure(NamedTuple):
-    """The error of a trial; ``errno`` is 0 if it was not Linux that refused."""
+    """The error of a trial; ``errno`` is 0 if it was not Linux that rejected."""
 
     errno: int
     text: str
 
 
 def read_machine() -> Machine:
-    """What a refusal of user namespaces can come from."""
+    """Collect the possible causes for a denial of user namespaces."""
     container = ""
     if Path("/run/.containerenv").exists():
         container = "podman"
@@ -69,7 +69,7 @@ def attempt(work: Callable[[], object]) -> Failure | None:
 
 
 def use_user_namespace(more: int = 0) -> None:
-    """Become root of a new user namespace with mounts of its own, and ``more`` namespaces."""
+    """Become root of a new user namespace with private mounts, and ``more`` namespaces."""
     uid, gid = os.getuid(), os.getgid()
     calls.unshare(calls.NEWUSER | calls.NEWNS | more)
     calls.map_ids((0, 0), (uid, gid))
@@ -83,7 +83,7 @@ def use_tap() -> None:
 
 
 def use_veth() -> None:
-    """Make the cable that needs no device file."""
+    """Create the link that needs no device file."""
     use_user_namespace(calls.NEWNET)
     link_device.open_veth("eth0")
 

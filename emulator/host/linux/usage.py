@@ -1,4 +1,4 @@
-"""What real programs use, read from /proc."""
+"""The resource usage of real programs, read from /proc."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
 # What only swap or an end can take back: files that programs map stay on the disk.  The kernel
-# tells it quickly, with shared pages in each program, or exactly.
+# reports it quickly, with shared pages in each program, or exactly.
 _QUICK: Final = ("status", (b"RssAnon:", b"RssShmem:"))
 _EXACT: Final = ("smaps_rollup", (b"Pss_Anon:", b"Pss_Shmem:"))
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
@@ -23,7 +23,7 @@ class Used(NamedTuple):
 
 
 def used_by(pids: Iterable[int]) -> Used:
-    """The total of these processes and their descendants; what has ended counts as nothing."""
+    """The total of these processes and their descendants; exited ones count as zero."""
     found = _with_descendants(pids)
     return Used(float(sum(_each(_cpu_s, found))), int(sum(_each(_exact_memory, found))))
 
@@ -38,7 +38,7 @@ def _each(measure: Callable[[int], float], pids: Iterable[int]) -> Iterator[floa
     for pid in pids:
         try:
             yield measure(pid)
-        except (OSError, IndexError):  # it has ended
+        except (OSError, IndexError):  # it has exited
             continue
 
 
@@ -64,7 +64,7 @@ def _with_descendants(pids: Iterable[int]) -> list[int]:
 
 
 def _cpu_s(pid: int) -> float:
-    """Its own time, and that of its children that have ended."""
+    """Its own time, and that of its children that have exited."""
     # The name before may contain anything.
     fields = _read(pid, "stat").rpartition(b")")[2].split()
     return sum(map(int, fields[11:15])) / _TICKS

@@ -1,4 +1,4 @@
-"""Enters a user namespace as its root, with the other users that the machine grants."""
+"""Enters a user namespace as root, and maps the subordinate IDs that the host grants."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ class Granted(NamedTuple):
 
 
 def granted_ids() -> Granted | None:
-    """What this machine says; whether it holds turns out when it is used.  Root needs nothing."""
+    """Return the host's grant, which is verified only on use.  Root needs nothing."""
     user = os.getuid()
     if user == 0:
         return None
     names = {str(user)}
     try:
         names.add(pwd.getpwuid(user).pw_name)
-    except KeyError:  # newuidmap refuses who has no name
+    except KeyError:  # newuidmap rejects who has no name
         return None
     found = []
     for program, file in MAPPERS.items():
@@ -56,7 +56,7 @@ def granted_ids() -> Granted | None:
 def enter(more: int = 0) -> int:
     """Become root of a new user namespace, in ``more`` new ones.
 
-    Returns the first subordinate user, who is user 1 in there; 0 if nobody else is known.
+    Returns the first subordinate user, who is user 1 in there; 0 if there is none.
     """
     uid, gid = os.getuid(), os.getgid()
     granted = granted_ids()
@@ -100,7 +100,7 @@ def _map_parent(entered: int, granted: Granted, own: dict[str, int]) -> NoReturn
 def call_inside(work: Callable[[int], T]) -> T:
     """Do ``work`` in a forked process that has entered such a namespace; it gets what that returns.
 
-    Its result and its errors arrive here.  Raises OSError if this machine allows no namespace.
+    Its result and its errors arrive here.  Raises OSError if the host allows no namespace.
     """
     readable, writable = os.pipe()
     child = os.fork()

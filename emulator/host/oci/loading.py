@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 def architecture() -> str:
-    """This machine's, as images call it."""
+    """The host's architecture, as images name it."""
     machine = platform.machine()
     return ARCHITECTURES.get(machine, machine)
 

@@ -1,7 +1,7 @@
 """Where the nodes of kind clusters keep the records of their images.
 
 The records are in the cluster's directory, so they are renamed and removed with it.  The layers are
-in the image store, which is beside the clusters' directories.
+in the image store, which is next to the clusters' directories.
 """
 
 from __future__ import annotations

@@ -76,7 +76,7 @@ async def _document(repository: Repository, path: str, blob: Blob) -> bytes:
 
 
 async def _resolve(reference: Reference, repository: Repository) -> tuple[str, Manifest]:
-    """Return the digest that the name stands for, and the manifest for this platform."""
+    """Return the digest that the name represents, and the manifest for this platform."""
     top, blob = "", Blob(reference.digest)
     for _ in range(MAX_DEPTH):
         data = await _document(repository, f"manifests/{blob.digest or reference.tag}", blob)
@@ -133,14 +133,14 @@ async def _download(repository: Repository, files: dict[Blob, IO[bytes]]) -> Non
 def pull_into(
     folder: Path, reference: Reference, home: Path, logins: Sequence[str] = ()
 ) -> StoredImage:
-    """Pull into the store in a folder, with the image's users where this machine grants them."""
+    """Pull into the store in a folder, with the image's users where the host grants them."""
     return change(folder, lambda store: asyncio.run(pull(store, reference, home, logins)))
 
 
 def main(folder: str, name: str, home: str, sources: str) -> None:
-    """Pull as a process of its own: a node has other things to do.
+    """Pull in a separate process, so that the node is not blocked.
 
-    ``sources`` are ``registry``, which includes the engines of this machine, or ``local``.
+    ``sources`` are ``registry``, which includes the engines of the host, or ``local``.
 
     Reads a JSON list of logins.  Prints nothing, or the error as JSON: whether the image is not
     there, and the text.

@@ -63,7 +63,7 @@ class Credentials:
 
     async def for_server(self, host: str) -> list[Login]:
         """Return the logins to try at the registry or one of its mirrors, in order."""
-        # A pull secret is somebody's manifest: it never names a program to run.
+        # A pull secret is untrusted input: it never names a program to run.
         configs = [parse_config(each) or {} for each in self._secrets]
         found = [login for each in configs for login in logins_for(self._repository, each)]
         async with self._lock:

@@ -2,7 +2,7 @@
 
     names/NAME      an image's record, as JSON; ``/`` is written as ``%``
     layers/ID       an unpacked layer, which pods share; all files are this user's
-    layers-N/ID     the same, with the image's own users; the first is N on this machine
+    layers-N/ID     the same, with the image's own users; the first is N on the host
     new/            what is being unpacked
     lock            held while names and layers are added or removed
 
@@ -212,7 +212,7 @@ class ImageStore:
     def changing(self) -> Iterator[None]:
         """Lock the store; at the end, remove the layers that no image needs."""
         for each in (self.folder, self.layers, self.folder / "new"):
-            # Nobody else may use the files, whatever their own modes are.
+            # No other user may use the files, whatever their own modes are.
             each.mkdir(mode=0o700, parents=True, exist_ok=True)
         with open(self.folder / "lock", "a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -367,7 +367,7 @@ def _discard(path: Path) -> None:
 
 
 def change(folder: Path, work: Callable[[ImageStore], T], names: Path | None = None) -> T:
-    """Do ``work`` on a store that can have the users of images, where this machine grants them."""
+    """Do ``work`` on a store that can have the users of images, where the host grants them."""
     if not has_other_users():
         return work(ImageStore(folder, names=names))
     return call_inside(lambda first_user: work(ImageStore(folder, first_user, names=names)))

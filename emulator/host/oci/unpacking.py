@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 MAX_LAYER_BYTES: Final = 64 * 1024**3
 # A layer with all of TeX Live has 250,000.
 MAX_ENTRIES: Final = 2_000_000
-# Bytes that are copied at once.
+# Bytes that are copied per read.
 CHUNK_BYTES: Final = 1 << 20
 # tarfile copies its whole buffer for each header.
 TAR_BUFFER: Final = 1 << 16
@@ -76,7 +76,7 @@ class Hashed(io.RawIOBase):
 
 
 def decompressed(source: IO[bytes]) -> IO[bytes]:
-    """The archive in a stream, told by its first bytes: media types are not always right."""
+    """The archive in a stream, detected by its first bytes: media types are not always right."""
     buffered = io.BufferedReader(cast("io.RawIOBase", source), CHUNK_BYTES)
     return decompressor(buffered.peek(len(ZSTD)), buffered)
 

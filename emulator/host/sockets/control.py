@@ -188,7 +188,7 @@ class ControlServer:
         except OSError as error:
             where = f"{error.filename}: " if error.filename else ""
             writer.write(frame({"id": number, "error": f"{where}{error.strerror or error}"}))
-        except Exception as error:  # the boundary: a handler's bug ends its own call only
+        except Exception as error:  # the boundary: a handler's bug fails its own call only
             self._log.exception("%s failed", call.method)
             what = f"{call.method}: {type(error).__name__}: {error} (see the process's log)"
             writer.write(frame({"id": number, "error": what}))

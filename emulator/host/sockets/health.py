@@ -1,7 +1,7 @@
-"""A role that runs alone in a container tells the container's health check when it is ready.
+"""Reports readiness to the health check of a container that runs a single component.
 
-It listens at the unix socket ``$PODWIRE_HEALTH``, if that is set, and answers as soon as it is
-ready.  ``podwire/healthcheck.py`` asks.
+The component listens on the Unix socket ``$PODWIRE_HEALTH``, if set, and responds once it is ready.
+``podwire/healthcheck.py`` is the client.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Sockets that listen before their servers run, so that clients wait instead of trying again."""
+"""Sockets that listen before their servers run, so that clients wait instead of retrying."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 # Connections that are not accepted yet: when a large cluster starts each node makes some, all at
 # once.  Linux itself stops at net.core.somaxconn, 4096.
 BACKLOG: Final = 1024
-# A unix socket refuses at once what is beyond, where Linux lets clients of TCP try again.
+# A unix socket rejects connections beyond it immediately, whereas TCP clients retry.
 UNIX_BACKLOG: Final = 4096
 
 
@@ -43,7 +43,7 @@ class UnixListener:
     """A listening unix socket and its file."""
 
     def __init__(self, path: str, mode: int) -> None:
-        """Listen at ``path``; a socket left by a process that has ended is replaced.
+        """Listen at ``path``; a socket left by a process that has exited is replaced.
 
         Raises UsageError if a running process listens there, another kind of file is there, or the
         path is too long.
@@ -87,7 +87,7 @@ class UnixListener:
 
 @contextlib.contextmanager
 def _locked(folder: str) -> Iterator[None]:
-    """Keep other listeners out of the folder: two that start at once would both find no other."""
+    """Lock the directory: two listeners that start together would not see each other."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         with contextlib.suppress(OSError):  # NFS cannot lock folders

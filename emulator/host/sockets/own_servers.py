@@ -1,7 +1,7 @@
-"""Connects to our own servers only.
+"""Connects only to servers that the current user owns.
 
-While such a server is down, another user of the machine can take its address, and would get what
-clients send.
+While such a server is down, another user of the host could bind its address and receive the
+clients' data.
 """
 
 from __future__ import annotations

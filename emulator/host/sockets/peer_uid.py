@@ -46,7 +46,7 @@ _NETLINK_SOCK_DIAG: Final = 4
 MAX_REPLY: Final = 4096
 # From this version on the user of a closed socket is known; before, all are root's.
 _REPORTS_CLOSED: Final = (6, 18)
-# Refused clients that are told why at the same time, and for how long each may take.
+# How many rejected clients get an explanation concurrently, and how long each may take.
 MAX_REJECTED: Final = 32
 REJECTED_S: Final = 2.0
 
@@ -92,7 +92,7 @@ def endpoint(address: tuple[Any, ...]) -> Endpoint:
 
 
 def is_loopback(host: str) -> bool:
-    """True if only programs on this machine reach the address."""
+    """True if only programs on the host reach the address."""
     return host.startswith("127.") or host == "::1"
 
 
@@ -122,7 +122,7 @@ class PeerUidCheck:
     ) -> GuardedSocket:
         """Bind a TCP socket for ``create_server`` and the like, which then listen.
 
-        ``what`` names the server in messages.  While it ``knows_users`` by credentials, everybody
+        ``what`` names the server in messages.  While it ``knows_users`` by credentials, any user
         may connect.  Raises OSError.
         """
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
@@ -159,16 +159,16 @@ class PeerUidCheck:
     def senders(
         self, host: str, port: int, what: str, is_node: Callable[[str], bool] = lambda host: False
     ) -> Senders | None:
-        """The guard of a UDP socket at this address; None if everybody may send to it.
+        """The check for a UDP socket at this address; None if any user may send to it.
 
-        ``is_node`` tells the addresses of the cluster's nodes (``authorize_sender``).
+        ``is_node`` identifies the addresses of the cluster's nodes (``authorize_sender``).
         """
         if not is_loopback(host) or not self._is_supported():
             return None
         return Senders(self, (host, port), what, is_node)
 
     def _is_supported(self) -> bool:
-        """Whether to guard; says once if this system does not tell whose a socket is."""
+        """Whether the check works; logs once if this system does not report socket owners."""
         if not self.is_open and not self._is_checked:
             self._is_checked = True
             try:
@@ -215,10 +215,10 @@ class PeerUidCheck:
             self.log.debug("guard: %s", error)
             return None
 
-    # -- refusals ----------------------------------------------------------------------------------
+    # -- rejections --------------------------------------------------------------------------------
 
     def report(self, what: str, verdict: Verdict) -> str:
-        """Log a refusal, if it is time for a line; returns the text for the client."""
+        """Log a rejection, rate-limited; return the message for the client."""
         who = "a process that has exited" if verdict.uid is None else f"user {name_of(verdict.uid)}"
         allowed = " and ".join(dict.fromkeys(map(name_of, (os.geteuid(), ROOT))))
         text = f"{what} rejected {who}: only {allowed} may connect"
@@ -233,11 +233,11 @@ class PeerUidCheck:
     def reject(
         self, connection: socket.socket, text: str, tls: ssl.SSLContext | None = None
     ) -> None:
-        """Tell a client why, if its protocol can carry it, and close the connection."""
+        """Send a client the reason, if its protocol can carry it, and close the connection."""
         if len(self._rejected) >= MAX_REJECTED:
             connection.close()
             return
-        # Most processes never refuse anybody, and so do not need the code.
+        # Most processes never reject a client, and so do not need the code.
         from podwire.emulator.host.sockets.core.rejection import Rejection
 
         task = asyncio.get_running_loop().create_task(
@@ -252,9 +252,9 @@ FOR_ALL: Final = PeerUidCheck(is_open=True)
 
 
 class GuardedSocket(socket.socket):
-    """A listening socket whose ``accept`` refuses connections of other users.
+    """A listening socket whose ``accept`` rejects connections of other users.
 
-    ``tls`` is needed to tell them why, if the server speaks TLS.
+    ``tls`` is needed to send them the reason, if the server speaks TLS.
     """
 
     _guard: PeerUidCheck | None = None
@@ -267,7 +267,7 @@ class GuardedSocket(socket.socket):
         self._name = self.getsockname()
 
     def accept(self) -> tuple[socket.socket, Any]:
-        """As of a socket; ConnectionAbortedError, which servers ignore, for one that is refused."""
+        """Accept a connection; ConnectionAbortedError, which servers ignore, if it is rejected."""
         connection, address = super().accept()
         guard = self._guard
         if guard is None or self._knows_users():
@@ -332,7 +332,7 @@ class _Rejected(asyncio.Protocol):
         if not self._has_responded or not self._transport.can_write_eof():
             self._transport.close()
         elif response:
-            # Go on reading: else closing could reset the connection before the answer arrives.
+            # Keep reading: closing could otherwise reset the connection before the reply arrives.
             self._transport.write_eof()
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -1,8 +1,7 @@
 """The schedules of CronJobs, with the meanings and error texts of github.com/robfig/cron v3.
 
-A time matches if the clock on the wall matches: when clocks are put back an hour, what is due in it
-is due twice, and when they are put forward, not at all.  Libraries of Python's index decide
-otherwise, and word errors in their own way.
+Schedules match wall-clock time: a time in an hour that daylight saving repeats is due twice, and
+one in a skipped hour never.  Python's cron libraries differ in this and in their error messages.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ _MAX_GO_INT: Final = 2**63 - 1
 
 
 class ScheduleError(ValueError):
-    """Not a schedule; says why in upstream's words."""
+    """An invalid schedule; the message is upstream's."""
 
 
 class Schedule(Protocol):

@@ -11,7 +11,7 @@ from podwire.emulator.kube.apimachinery.objects import dump_json
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# What is said of many fields (apimachinery/pkg/api/validation/generic.go, objectmeta.go).
+# Messages for many fields (apimachinery/pkg/api/validation/generic.go, objectmeta.go).
 NEGATIVE: Final = "must be greater than or equal to 0"
 IMMUTABLE: Final = "field is immutable"
 NOT_AN_IP: Final = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"

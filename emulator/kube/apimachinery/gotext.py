@@ -12,7 +12,7 @@ def quote(text: str) -> str:
     return json.dumps(text, ensure_ascii=False)
 
 
-# What Python's decoder expects, and what Go's says of a character that is something else.
+# What Python's decoder expects, and what Go's reports for an unexpected character.
 _JSON_ERRORS: Final = (
     ("Expecting value", "looking for beginning of value"),
     ("Expecting property name", "looking for beginning of object key string"),
@@ -26,7 +26,7 @@ _JSON_ERRORS: Final = (
 
 
 def json_error(error: Exception) -> str:
-    """Why a text is no JSON, as encoding/json says it."""
+    """Return encoding/json's error message for invalid JSON."""
     if not isinstance(error, json.JSONDecodeError):
         return str(error)
     text, at = error.doc, error.pos

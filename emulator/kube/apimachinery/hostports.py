@@ -40,7 +40,7 @@ def host_ports(spec: Mapping[str, Any]) -> tuple[HostPort, ...]:
 
 
 def ports_clash(wanted: Collection[HostPort], taken: Collection[HostPort]) -> bool:
-    """Whether a port is in both; every address has a port that has no address of its own."""
+    """Whether a port is in both; a port without an address matches every address."""
     return any(
         (port.protocol, port.port) == (other.protocol, other.port)
         and (not port.ip or not other.ip or port.ip == other.ip)

@@ -1,4 +1,4 @@
-"""What happens to an object on its way into storage: create, update, delete.
+"""Prepares objects for storage on create, update and delete.
 
 The equivalent of apiserver's registry/rest (create.go, update.go, delete.go); what differs by kind
 is the strategy's (``resources.Strategy``).
@@ -231,7 +231,7 @@ def prepare_update(
     if subresource != "status" or strategy.has_schema:
         wrong = strategy.validate(out)
         if wrong:
-            # An object of an earlier release may have what is refused today, and has to go on.
+            # An object of an earlier release may have what is rejected today, and has to go on.
             before = strategy.validate(old)
             found += [error for error in wrong if error not in before]
         found += _immutable(strategy.immutable, out, old)

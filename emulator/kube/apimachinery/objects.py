@@ -72,7 +72,7 @@ def dump_json(value: Any) -> bytes:
 def parse_json(data: bytes, otherwise: Callable[[bytes], Any] = json.loads) -> Any:
     """A JSON text; ValueError or RecursionError if it is none.
 
-    Integers of more than 64 bits become floats, as in Go.  ``otherwise`` reads or refuses what a
+    Integers of more than 64 bits become floats, as in Go.  ``otherwise`` reads or rejects what a
     strict decoder does not take.
     """
     try:
@@ -177,7 +177,7 @@ def omit_empty_metadata(obj: Object) -> None:
 
 
 def add_finalizer(obj: Object, name: str) -> None:
-    """Have the object wait for whoever removes this name when it is deleted."""
+    """Add a finalizer, which delays the object's deletion until it is removed."""
     finalizers = obj["metadata"].setdefault("finalizers", [])
     if name not in finalizers:
         finalizers.append(name)

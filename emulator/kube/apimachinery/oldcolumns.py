@@ -1,4 +1,4 @@
-"""The tables of kubectl 1.5 (2017) and 1.11 (2018), which made them itself of plain objects.
+"""The tables of kubectl 1.5 (2017) and 1.11 (2018), which built them client-side.
 
 Sources: pkg/printers/internalversion/printers.go and pkg/kubectl/resource_printer.go of these
 releases.

@@ -1,7 +1,7 @@
 """The record of a resource type: its names, and what the API server does with its objects.
 
-Discovery, routes, tables, defaults, validation and storage are all made from these records.  The
-built-in ones stand in ``emulator/kube/apimachinery/kinds``, a file each; a CustomResourceDefinition
+Discovery, routes, tables, defaults, validation and storage are all derived from these records.  The
+built-in ones are in ``emulator/kube/apimachinery/kinds``, a file each; a CustomResourceDefinition
 becomes one for each of its versions.
 """
 
@@ -76,7 +76,7 @@ def proxy(kind: str) -> Subresource:
 
 
 class Immutable(NamedTuple):
-    """A field that keeps its value: its path, and how Go prints a refused value of its type."""
+    """A field that keeps its value: its path, and how Go prints a rejected value of its type."""
 
     field: str
     printed: Callable[[Any], Any] = lambda value: value
@@ -146,7 +146,7 @@ class Strategy(NamedTuple):
     # (new, old)
     validate_update: Callable[[Object, Object], list[FieldError]] = _no_errors
     immutable: tuple[Immutable, ...] = ()
-    # Completes or refuses (StatusError 403) a new object by looking at others, as the default
+    # Completes or rejects (StatusError 403) a new object by looking at others, as the default
     # admission plug-ins do.
     admit: Callable[[Object, Lister, random.Random], None] = _nothing
     # (new object, user): writes who has asked for it.
@@ -165,7 +165,7 @@ class Strategy(NamedTuple):
     has_generation: bool = False
     # Members of metadata that a write to ``/status`` may change.
     status_metadata: tuple[str, ...] = ("annotations", "labels")
-    # What field selectors may name beside name and namespace; false and 0 are values, None is "".
+    # What field selectors may name besides name and namespace; false and 0 are values, None is "".
     selectable_fields: Callable[[Object], dict[str, Any]] = _no_fields
     # Whether a PUT may leave out which version it replaces.
     allow_unconditional_update: bool = True

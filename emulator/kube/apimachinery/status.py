@@ -1,4 +1,4 @@
-"""Errors as the API server answers them (apimachinery/pkg/api/errors/errors.go)."""
+"""The API server's error responses (apimachinery/pkg/api/errors/errors.go)."""
 
 from __future__ import annotations
 

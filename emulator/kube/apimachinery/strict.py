@@ -302,7 +302,7 @@ def _text_of(value: Object) -> bytes:
 
 
 def _check_base64(text: str) -> None:
-    """Go's decoder: line ends are skipped, everything else has to be in its place."""
+    """Go's decoder: newlines are skipped, everything else has to be in its place."""
     plain = text.replace("\r", "").replace("\n", "")
     try:
         base64.b64decode(plain, validate=True)

@@ -1,4 +1,4 @@
-"""``Table`` answers: what ``kubectl get`` prints (meta.k8s.io/v1 Table)."""
+"""``Table`` responses: what ``kubectl get`` prints (meta.k8s.io/v1 Table)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""A kubelet's client: its writes about pods go together while the API server is busy.
+"""A kubelet's client that batches its writes about pods while the API server is busy.
 
-A request of its own costs both sides as much as the write in it, and a process that wakes for each
-answer works with cold caches.  So there is one lane for these writes: what comes while one is on
-its way goes with the next request, see ``apiserver/batches.py``.  Heartbeats never wait in it.
+A separate request costs both sides as much as its write, and a process that wakes for each response
+runs with cold caches.  So writes that arrive while a request is in flight are sent with the next
+one (``apiserver/handlers/batches.py``).  Heartbeats bypass this queue.
 """
 
 from __future__ import annotations
@@ -95,7 +95,7 @@ class BatchingClient(RestClient):
                 taken = [
                     self._writes.popleft() for _ in range(min(len(self._writes), MAX_REQUESTS))
                 ]
-                # Whoever has given up must not be overtaken by what he no longer wants.
+                # A cancelled write must not be sent later, where it could overtake newer ones.
                 writes = [write for write in taken if not write.response.done()]
                 began_s = now()
                 await self._send_batch(writes)
@@ -124,7 +124,7 @@ class BatchingClient(RestClient):
                     write.response.set_exception(error)
 
     async def _together(self, writes: Sequence[_Write]) -> list[RawResponse] | None:
-        """The answers; None if the server has refused the batch as a whole, and done nothing."""
+        """The answers; None if the server has rejected the batch as a whole, and done nothing."""
         if not self._has_batches:
             return None
         body = msgpack.packb(

@@ -35,7 +35,7 @@ class Discovered(NamedTuple):
 async def discover(client: RestClient) -> Discovered:
     """All resources, core group first, without subresources.
 
-    Raises ApiError if discovery fails; a group that is removed meanwhile is left out.
+    Raises ApiError if discovery fails; a group that is removed concurrently is left out.
     """
     found, silent = [], set()
     for path in ("/api", "/apis"):

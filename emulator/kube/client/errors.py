@@ -1,4 +1,4 @@
-"""Errors of the client: a failure Status, or no answer from the API server."""
+"""Errors of the client: a failure Status, or no response from the API server."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ MAX_CACHED = 256
 MAX_SIMILAR = 10
 GROUP_INTERVAL_S = 600.0
 AGGREGATED_PREFIX = "(combined from similar events): "
-# Events that one source may send about one object: 25 at once, then one every five minutes.
+# Events that one source may send about one object: a burst of 25, then one every five minutes.
 SPAM_BURST = 25
 SPAM_REFILL_S = 300.0
 

@@ -34,7 +34,7 @@ EVENT_TTL_S = 3600.0
 # Events of one request; etcd allows 128 operations in a transaction.
 MAX_BATCH = 100
 # A server that takes longer to answer is busy.  The next event then waits so many times as long for
-# others to be sent with it: nobody needs events at once.  client-go sends 5 a second on average.
+# others to be sent with it: events are not urgent.  client-go sends 5 a second on average.
 BUSY_S = 0.1
 REST_FACTOR = 5.0
 MAX_REST_S = 1.0

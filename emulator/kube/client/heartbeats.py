@@ -1,9 +1,9 @@
-"""A kubelet's client that renews its Lease on a connection of its own.
+"""A kubelet's client that renews its Lease on a dedicated connection.
 
-It is all that an idle cluster does, with cold caches, and HTTP would be half of it at both ends.
-So a GET of the Lease is upgraded: then each line is a merge patch, and the server answers with
-``DONE`` or closes the connection (``apiserver/heartbeats.py``).  A patch that was not done this
-way goes the usual one, where it gets its error.
+Heartbeats are an idle cluster's only work, and HTTP would be half of their cost on both sides.  So
+a GET of the Lease is upgraded: each line is then a merge patch, and the server replies ``DONE`` or
+closes the connection (``apiserver/handlers/heartbeats.py``).  A patch that fails this way is
+repeated as a normal request, which returns its error.
 """
 
 from __future__ import annotations

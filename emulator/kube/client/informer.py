@@ -77,7 +77,7 @@ class Informer:
     def add_handler(self, handler: Handler) -> None:
         """Call ``handler(event, old, new)`` for each change from now on.
 
-        Objects already known are replayed to it as ADDED at once.
+        Objects already known are replayed to it as ADDED immediately.
         """
         self._handlers.append(handler)
         for obj in self._store.list():
@@ -131,7 +131,7 @@ class Informer:
             if version and former.get("resourceVersion") == version:
                 return
             if former.get("uid") != meta.get("uid"):
-                # It was deleted and created again meanwhile.
+                # It was deleted and created again in between.
                 self._remove(key)
         obj = self._transform(obj)
         old = self._store.put(obj)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 # Batches (one socket read each) between the watch's reader and the store.
 MAX_PENDING_BATCHES = 256
 # Watches are renewed after a random time between this and twice this, so that not all agents of a
-# cluster do it at once; as in client-go, 5 to 10 minutes.
+# cluster do it together; as in client-go, 5 to 10 minutes.
 MIN_WATCH_S = 300
 # A watch that ends sooner than this without an event counts as a failure, with backoff.
 SHORT_WATCH_S = 1.0

@@ -1,4 +1,4 @@
-"""Reads what the API server answers: objects, watch events and errors; pure."""
+"""Parses API server responses: objects, watch events and errors; pure."""
 
 from __future__ import annotations
 

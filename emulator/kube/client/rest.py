@@ -193,7 +193,7 @@ class RestClient:
         return await self._object("POST", path, body=obj)
 
     async def create_events(self, namespace: str, events: Objects) -> None:
-        """Create many Events with one request; other servers than Podwire's refuse it (415)."""
+        """Create many Events with one request; other servers than Podwire's reject it (415)."""
         headers = {"Content-Type": EVENT_BATCH}
         await self._object("POST", EVENTS.path(namespace), body={"items": events}, headers=headers)
 
@@ -215,9 +215,9 @@ class RestClient:
         force: bool = False,
         strict: bool = False,
     ) -> Object:
-        """PATCH an object; ``kind`` says what ``body`` is (RFC 7386, strategic, RFC 6902, SSA).
+        """PATCH an object; ``kind`` is the format of ``body`` (RFC 7386, strategic, RFC 6902, SSA).
 
-        With ``strict`` the server refuses fields that it does not know, instead of dropping them.
+        With ``strict`` the server rejects fields that it does not know, instead of dropping them.
         """
         params = {"fieldValidation": "Strict"} if strict else {}
         if field_manager or kind == "apply":
@@ -239,7 +239,7 @@ class RestClient:
         uid: str = "",
         resource_version: str = "",
     ) -> Object:
-        """DELETE an object; returns it (deletion goes on) or a Status (it is gone).
+        """DELETE an object; returns it (deletion is in progress) or a Status (it is gone).
 
         ``uid`` and ``resource_version`` are preconditions: ApiError Conflict if they differ.
         """
@@ -269,7 +269,7 @@ class RestClient:
 
         A batch contains the events of one read, in order.  The iterator ends when the server ends
         the watch (after about ``timeout_s``); ApiUnreachableError when the connection breaks,
-        ApiError when the server refuses or sends an ERROR event (410 Expired: list again).
+        ApiError when the server rejects or sends an ERROR event (410 Expired: list again).
         """
         params = _selectors(label_selector, field_selector)
         params |= {"watch": "true", "timeoutSeconds": str(timeout_s)}
@@ -288,7 +288,7 @@ class RestClient:
             async with contextlib.aclosing(self._batches(response, path)) as batches:
                 yield batches
         finally:
-            # A polite end of TLS would outlast the loop of a program that ends now.
+            # A graceful TLS shutdown would outlast the loop of a program that is exiting.
             if response.connection is not None and response.connection.transport is not None:
                 response.connection.transport.abort()
             response.close()

@@ -1,4 +1,4 @@
-"""Lets objects that were made from one template hold what they have in common once."""
+"""Deduplicates the common parts of objects that were created from one template."""
 
 from __future__ import annotations
 

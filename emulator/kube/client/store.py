@@ -97,7 +97,7 @@ class Store(Lister):
     __slots__ = ()
 
     def index_by(self, name: str, function: IndexFunction) -> None:
-        """Keep an index; objects already here are indexed at once."""
+        """Keep an index; objects already here are indexed immediately."""
         self._index_by(name, function)
 
     def put(self, obj: Object) -> Object | None:

@@ -97,7 +97,7 @@ class WorkQueue:
         return key
 
     def done(self, key: str) -> None:
-        """Finish a key; if it was added again meanwhile, it becomes ready now."""
+        """Finish a key; if it was added again in between, it becomes ready now."""
         self._processing.pop(key, None)
         if key in self._dirty:
             self._ready.append(key)

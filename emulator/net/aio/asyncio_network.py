@@ -1,4 +1,4 @@
-"""What asyncio's streams and TLS add to any network that makes connections and servers."""
+"""asyncio streams and TLS on top of any network that creates connections and servers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The host's own sockets, for code that otherwise runs on an emulated network."""
+"""The host's real sockets, for code that otherwise runs on an emulated network."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Joins two byte streams, of real or emulated sockets.
 
-Used where the host meets the emulated network: a NodePort's listening socket, and the addresses
-of processes that have no emulated kernel of their own (API server, etcd).
+Used where the host meets the emulated network: a NodePort's listening socket, and the addresses of
+processes that have no emulated kernel (API server, etcd).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class Relays:
     """The relays of a server's connections.
 
     An end of file is passed on as one (half-close), a reset or a failed dial as a reset.  They are
-    protocols, not streams with tasks: bytes go on in the same step of the loop in which they came.
+    protocols, not streams with tasks: bytes are sent in the step of the loop in which they came.
     """
 
     def __init__(self, log: logging.Logger, level: int = logging.INFO) -> None:
@@ -204,7 +204,7 @@ Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 async def join(one: Stream, other: Stream) -> None:
-    """Carry bytes between two connections until one of them ends, then close both.
+    """Carry bytes between two connections until one of them closes, then close both.
 
     For connections with TLS, which cannot end in one direction only.
     """

@@ -1,7 +1,7 @@
 """asyncio over the sockets of a pod, for programs that run outside of the cluster's processes.
 
-``RemoteNetwork`` has the interface of ``StackNetwork``: what is written for the one runs over the
-other.  The node's side and the protocol between are in ``socket_server.py``.
+``RemoteNetwork`` has the interface of ``StackNetwork``: the same code runs on both.  The node's
+side and the protocol are in ``socket_server.py``.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ D = TypeVar("D", bound=asyncio.DatagramProtocol)
 
 
 class _Link(asyncio.Protocol):
-    """The connection that stands for one socket: an answer, then frames for its ``socket``."""
+    """The connection that represents one socket: an answer, then frames for its ``socket``."""
 
     def __init__(self) -> None:
         self.response: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
@@ -59,7 +59,7 @@ class _Link(asyncio.Protocol):
         self.transport.pause_reading()
 
     def resume(self) -> None:
-        """Go on; in the loop's next iteration, as protocols expect."""
+        """Resume in the loop's next iteration, as protocols expect."""
         self._is_paused = False
         self.transport.resume_reading()
         asyncio.get_running_loop().call_soon(self._deliver)
@@ -148,7 +148,7 @@ class RemoteTransport(_Socket, asyncio.Transport):
             return
         try:
             self._notify_protocol(received)
-        except Exception as error:  # the boundary: a protocol's bug ends its own connection only
+        except Exception as error:  # the boundary: a protocol's bug fails its own connection only
             asyncio.get_running_loop().call_exception_handler(
                 {
                     "message": "Fatal error: a protocol's callback failed.",
@@ -239,7 +239,7 @@ class RemoteTransport(_Socket, asyncio.Transport):
             self._link.transport.close()
 
     def abort(self) -> None:
-        """Reset the connection at once."""
+        """Reset the connection immediately."""
         self._force_close(None)
 
     def _force_close(self, error: Exception | None) -> None:
@@ -316,7 +316,7 @@ class RemoteServer(_Socket, asyncio.AbstractServer):
     ) -> None:
         self.address = address
         self.sockets: tuple[socket.socket, ...] = ()
-        # Set when the server is closed, or the pod has ended.
+        # Set when the server is closed, or the pod has exited.
         self.closed = asyncio.Event()
         self._network = network
         self._link = link
@@ -332,7 +332,7 @@ class RemoteServer(_Socket, asyncio.AbstractServer):
         task.add_done_callback(self._taking.discard)
 
     async def _take(self, number: int) -> None:
-        # The peer may have gone meanwhile.
+        # The peer may have gone already.
         with contextlib.suppress(OSError, PodwireError):
             link, response = await self._network.request(accept=number)
             RemoteTransport(link, self._factory(), response)
@@ -348,14 +348,14 @@ class RemoteServer(_Socket, asyncio.AbstractServer):
         return not self._link.transport.is_closing()
 
     def close(self) -> None:
-        """Stop listening; connections already accepted go on."""
+        """Stop listening; connections already accepted stay open."""
         self._link.transport.close()
 
     async def start_serving(self) -> None:
         """A server listens from its creation on: nothing is left to do."""
 
     async def serve_forever(self) -> None:
-        """Serve until cancelled or the pod ends, then close."""
+        """Serve until cancelled or the pod terminates, then close."""
         try:
             await self.closed.wait()
         finally:

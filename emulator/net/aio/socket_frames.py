@@ -1,7 +1,7 @@
-"""The frames between a program of this machine and the emulated sockets that it uses.
+"""The frames between a host program and the emulated sockets that it uses.
 
 Each connection carries one socket.  A frame is its kind (1 byte), the length of its data (4 bytes,
-big endian) and the data.  The first frame of each end is a HEAD: a request, and its answer.
+big endian) and the data.  The first frame in each direction is a HEAD: the request or its response.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 HEAD_BYTES: Final = 5
-# The longest data of one frame; what is written at once can be longer.
+# The longest data of one frame; a single write can be longer.
 MAX_DATA: Final = 256 * 1024
 
 

@@ -1,8 +1,8 @@
-"""Lets programs of this machine use the sockets of emulated namespaces: the node's side.
+"""Serves the sockets of emulated namespaces to host programs: the node's side.
 
-One connection to the node's control socket stands for one emulated socket: after the request
-``use_socket`` it has frames of ``core/socket_frames.py``.  ``remote_network.py`` is the other side.
-The request's parameters are one of:
+One connection to the node's control socket represents one emulated socket: after the request
+``use_socket`` it carries the frames of ``socket_frames.py``.  ``remote_network.py`` is the other
+side.  The request's parameters are one of:
 
 - ``{"connect": [host, port], "local": [host, port] or None}``
 - ``{"listen": [host, port], "backlog": n}``; for each connection an ACCEPTED frame comes, and
@@ -10,8 +10,8 @@ The request's parameters are one of:
 - ``{"bind": [host, port] or None, "remote": [host, port] or None}`` for UDP
 - ``{"resolve": name}``
 
-The answer is a map with the addresses, or with ``errno`` or ``gai`` and ``text``.  When the program
-closes its connection, or ends, its socket is closed; when the socket's namespace loses its
+The response is a map with the addresses, or with ``errno`` or ``gai`` and ``text``.  When the
+program closes its connection, or exits, its socket is closed; when the socket's namespace loses its
 programs, the serving task is cancelled and the program sees a reset.
 """
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 READ_BYTES: Final = 64 * 1024
 # Datagrams that wait for the program; a Linux socket's buffer holds some 250 small ones.
 MAX_DATAGRAMS: Final = 256
-# A program takes a new connection at once; one that hangs must not keep it for ever.
+# A program takes a new connection immediately; one that hangs must not keep it for ever.
 ACCEPT_TIMEOUT_S: Final = 10.0
 
 

@@ -124,7 +124,7 @@ class StackServer(asyncio.AbstractServer):
         return self._listener is not None
 
     def close(self) -> None:
-        """Stop listening; connections already accepted go on."""
+        """Stop listening; connections already accepted stay open."""
         if self._listener is not None:
             self._listener.close()
             self._listener = None

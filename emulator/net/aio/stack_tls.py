@@ -41,7 +41,7 @@ class TlsAccepting(asyncio.Protocol):
         self._early.append(data)
 
     def eof_received(self) -> bool:
-        """Remember that the client has ended already; asyncio then closes the connection."""
+        """Remember that the client has already closed; asyncio then closes the connection."""
         self._ended = True
         return False
 

@@ -1,8 +1,8 @@
 """asyncio transports over the emulated TCP and UDP sockets.
 
-The connection's send queue stands for the socket buffer of a real kernel: it takes SEND_BUFFER
-bytes, what is beyond counts as the transport's own write buffer.  If a protocol pauses reading, the
-receive window closes.
+The connection's send queue models a kernel's socket buffer: it holds SEND_BUFFER bytes, and the
+excess counts as the transport's write buffer.  If a protocol pauses reading, the receive window
+closes.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ def endpoint_of(address: tuple[str, int]) -> Endpoint:
 class Pumps:
     """The transports of a network that have news for their protocols.
 
-    One callback of the loop serves them all, and reads the processor's clock once for each program.
+    One callback of the loop serves them all, and reads the CPU clock once for each program.
     """
 
     __slots__ = ("_due", "loop")
@@ -153,13 +153,13 @@ class StackTransport(asyncio.Transport):
             self._pumps.add(self)
 
     def pump(self) -> None:
-        """Tell the protocol of everything that changed since the last iteration of the loop."""
+        """Notify the protocol of everything that changed since the last iteration of the loop."""
         self._scheduled = False
         if self._lost:
             return
         try:
             self._notify_protocol()
-        except Exception as error:  # the boundary: a protocol's bug ends its own connection only
+        except Exception as error:  # the boundary: a protocol's bug fails its own connection only
             self._loop.call_exception_handler(
                 {
                     "message": "Fatal error: a protocol's callback failed.",
@@ -271,7 +271,7 @@ class StackTransport(asyncio.Transport):
         self._loop.call_soon(self._finish, None)
 
     def abort(self) -> None:
-        """Reset the connection at once."""
+        """Reset the connection immediately."""
         self._force_close(None)
 
     def _force_close(self, error: Exception | None) -> None:

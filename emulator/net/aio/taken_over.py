@@ -1,4 +1,4 @@
-"""The connection of an HTTP request that changes to another protocol."""
+"""Takes over the connection of an HTTP request that upgrades to another protocol."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 async def taken_over(request: web.BaseRequest, response: bytes) -> AsyncGenerator[Stream]:
     """Send ``response``, the head of a response 101, and give the connection's bytes from there on.
 
-    The connection ends with the block, and so does the request: asyncio.CancelledError is raised,
+    The connection closes with the block, and so does the request: asyncio.CancelledError is raised,
     by which aiohttp forgets it.  ConnectionResetError if the client has gone away before.
     """
     transport = request.transport

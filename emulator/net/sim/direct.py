@@ -22,7 +22,7 @@ D = TypeVar("D", bound="asyncio.DatagramProtocol")
 
 
 class _Unserved:
-    """A port that nobody listens at yet."""
+    """A port without a listener yet."""
 
     def close(self) -> None:
         """Nothing is open."""

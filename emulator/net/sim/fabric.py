@@ -88,7 +88,7 @@ class Fabric:
         self._datagram: dict[tuple[str, int], SimDatagramTransport] = {}
         self._streams: dict[SimStreamTransport, None] = {}
         self._next_port: dict[str, int] = {}
-        # The TCP address that stands for each path of a unix socket.
+        # The TCP address that represents each path of a unix socket.
         self.unix_sockets: dict[str, tuple[str, int]] = {}
         # What each host has sent through sockets of the fabric, as packets of a real network.
         self.sent: dict[str, Sent] = defaultdict(Sent)
@@ -118,7 +118,7 @@ class Fabric:
         self._quality[one.name, other.name] = self._quality[other.name, one.name] = quality
 
     def quality(self, source: SimHost, destination: SimHost) -> LinkQuality:
-        """The quality of one direction; a host reaches itself at once."""
+        """The quality of one direction; a host reaches itself immediately."""
         if source is destination:
             return LinkQuality(latency_s=0.0)
         return self._quality.get((source.name, destination.name), self.default)
@@ -138,7 +138,7 @@ class Fabric:
         self.set_faults(self._faults)
 
     def set_faults(self, faults: tuple[LinkFault, ...]) -> None:
-        """Replace the faults that stand for hosts that hang or are slow; ``heal`` leaves them."""
+        """Replace the faults that model hosts that hang or are slow; ``heal`` leaves them."""
         self._faults = faults
         for stream in list(self._streams):
             stream.kick()
@@ -172,7 +172,7 @@ class Fabric:
             stream.abort()
 
     def close_sockets(self, host: SimHost) -> None:
-        """Close the sockets that a machine's ended processes left open, as its kernel does."""
+        """Close the sockets that a machine's exited processes left open, as its kernel does."""
         self.trace.record("stopped", host.name)
         self._unbind(host)
         for stream in self._streams_of(host):
@@ -206,7 +206,7 @@ class Fabric:
     def _here(self) -> SimHost:
         host = current_host.get()
         if host is None:
-            # The test's own code runs on a machine of its own.
+            # The test's own code runs on a dedicated machine.
             host = self._hosts.get("observer") or self.host("observer", "192.0.2.1")
         if not host.is_up:
             raise OSError(errno.ENETDOWN, os.strerror(errno.ENETDOWN))
@@ -228,7 +228,7 @@ class Fabric:
     async def connect(
         self, factory: Callable[[], Any], name: str, port: int, local: str = ""
     ) -> tuple[SimStreamTransport, Any]:
-        """Connect as Linux does: refused at once, or ETIMEDOUT after 127 s of silence."""
+        """Connect as Linux does: refused immediately, or ETIMEDOUT after 127 s of silence."""
         here, address = self._here(), self.resolve(name)
         there = self._by_address.get(address)
         if there is None:
@@ -271,7 +271,7 @@ class Fabric:
         return client, protocol
 
     def forget_stream(self, stream: SimStreamTransport) -> None:
-        """A connection has ended at this end."""
+        """Record that this endpoint of a connection has closed."""
         self._streams.pop(stream, None)
 
     def listen(self, hosts: list[str | None], port: int) -> SimServer:

@@ -32,7 +32,7 @@ class SimHost:
         # Whether ``Fabric.sent`` counts the connections to and from this host.
         self.is_metered = True
         self._fabric = fabric
-        # In the order of creation; ended tasks leave.
+        # In the order of creation; finished tasks are removed.
         self._tasks: dict[asyncio.Task[Any], None] = {}
         self._cancelled: list[asyncio.Task[Any]] = []
         self.context = contextvars.copy_context()
@@ -65,7 +65,7 @@ class SimHost:
             self._cancel_tasks()
 
     async def until_stopped(self) -> None:
-        """Wait until the tasks have ended that were cancelled."""
+        """Wait until the cancelled tasks have finished."""
         await asyncio.gather(*self._cancelled, return_exceptions=True)
         self._cancelled = []
 

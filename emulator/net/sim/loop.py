@@ -43,7 +43,7 @@ MANY_DEADLINES = 4096
 
 
 class StalledError(PodwireError):
-    """Every task waits and no timer is set; the text says where each task waits."""
+    """Every task waits and no timer is set; the message shows where each task waits."""
 
 
 class NotSimulatedError(PodwireError):

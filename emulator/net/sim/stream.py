@@ -1,8 +1,8 @@
 """TCP connections of simulated hosts: two ordered byte pipes.
 
 A pipe holds its bytes while its link is down, as TCP does by retransmitting, and gives up after
-Linux's tcp_retries2.  Bytes for a connection whose end no longer exists (closed, or its host was
-restarted) are answered with a reset.
+Linux's tcp_retries2.  Bytes for an endpoint that no longer exists (closed, or its host was
+restarted) cause a reset.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ class SimStreamTransport(asyncio.Transport):
             self._push(payload)
 
     def write_eof(self) -> None:
-        """Send FIN after what is queued; reading goes on."""
+        """Send FIN after what is queued; reading continues."""
         if not (self._fin_sent or self._closed or self._vanished):
             self._fin_sent = True
             self._push(_FIN)

@@ -21,7 +21,7 @@ class EventTrace:
         self._hash = hashlib.sha256()
         self.lines: deque[str] = deque(maxlen=MAX_LINES)
         self.count = 0
-        # Nobody reads the trace of a long run, and to write it takes time.
+        # The trace of a long run is never read, and writing it takes time.
         self.is_kept = True
 
     def record(self, kind: str, *fields: object) -> None:

@@ -1,4 +1,4 @@
-"""A whole simulated world and how to run one."""
+"""A simulated world, and the function that runs one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Captures: what crosses a device, byte for byte."""
+"""Packet capture: the exact bytes that cross a device."""
 
 from __future__ import annotations
 

@@ -1,19 +1,19 @@
 """The kernel of one node: namespaces, timers, the flow cache and the driver's interface.
 
-``Kernel(hostname, clock=, rng=)`` has a ``root`` namespace and makes others with ``netns_add``.
+``Kernel(hostname, clock=, rng=)`` has a ``root`` namespace and creates others with ``netns_add``.
 The methods of a ``NetNs`` correspond to rtnetlink's requests: ``link_add(name, kind, …)`` (lo,
 veth, bridge, vxlan, ipip, dummy, tap, underlay), ``link_set``, ``addr_add``, ``route_replace``,
 ``neigh_replace``, ``fdb_replace`` and their opposites.  Its dumps (``links``, ``addrs``,
 ``routes``, ``neighs``, ``fdb``) are tuples of frozen records, its errors UsageErrors with the real
-tool's text.  ``ns.netfilter`` is a ``PacketFilter``, ``ns.sockets`` are its sockets,
-``ns.output`` sends.
+tool's text.  ``ns.netfilter`` is a ``PacketFilter``, ``ns.sockets`` are its sockets, ``ns.output``
+sends.
 
 ``capture`` and ``trace_arm`` observe.  A trace recognizes its probe by what no NAT changes (TCP's
 first sequence number, a token in a ping or a datagram), so each node can follow it by itself.
 
 Nothing here reads a clock or touches a socket: packets leave through the underlay device, and
-``on_work`` says that there is something to fetch.  The clock is given once, not with every call,
-because every call on a socket may set a timer.
+``on_work`` signals that output is pending.  The clock is given once, not with every call, because
+every call on a socket may set a timer.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class Kernel:
         # Each is called once, when the generation changes next.
         self.on_next_change: list[Callable[[], None]] = []
         self.tracer: TraceBuffer | None = None
-        # None while the cables to all pods are whole.
+        # None while no link to a pod is impaired.
         self.pod_impairments: PodImpairments | None = None
         self._namespaces: dict[str, NetNs] = {}
         self._backlog: deque[tuple[Device, Skb]] = deque()
@@ -202,7 +202,7 @@ class Kernel:
     # -- time and work ---------------------------------------------------------------------------
 
     def wake(self) -> None:
-        """Tell the driver that there is egress to fetch or a timer to set."""
+        """Notify the driver that there is egress to fetch or a timer to set."""
         if not self._woken:
             self._woken = True
             self.on_work()

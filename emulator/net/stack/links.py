@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.netns import NetNs
 
-# Devices of one namespace: a node has 110 pods with one each, and some of its own.
+# Devices of one namespace: a node has 110 pods with one each, and a few for itself.
 MAX_DEVICES: Final = 4096
 NAME_MAX: Final = 15  # IFNAMSIZ less the NUL
 MAX_PORT: Final = 65535
@@ -397,7 +397,7 @@ class Links:
         self._notify(device)
 
     def _notify(self, device: Device) -> None:
-        """arp_notify: tell others the address of a device that is up (inetdev_event)."""
+        """arp_notify: announce the address of a device that is up (inetdev_event)."""
         if device.up and device.arp and self._ns.device_sysctl("arp_notify", device.name):
             self._ns.arp.notify(device)
 

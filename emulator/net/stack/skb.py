@@ -1,4 +1,4 @@
-"""A frame on its way between devices."""
+"""A frame in transit between devices."""
 
 from __future__ import annotations
 

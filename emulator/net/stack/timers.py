@@ -53,7 +53,7 @@ class Timers:
         return timer
 
     def note_cancelled(self) -> None:
-        """One timer of the heap will not be called; when most will not, they go at once."""
+        """Cancel a timer; when most are cancelled, they are removed together."""
         self._cancelled += 1
         heap = self._heap
         if self._cancelled > MAX_CANCELLED and self._cancelled * 2 > len(heap):

@@ -1,8 +1,8 @@
-"""UDP ports that no other user of the machine can have, at any address.
+"""UDP ports that no other user of the host can bind, at any address.
 
 A socket can send with any address of its host, but only with its own port.  So the receiver of a
-datagram knows who sent it if only one user can bind its source port.  A socket at all addresses
-with SO_REUSEPORT keeps others out; Linux lets only sockets of the same user beside it.
+datagram knows who sent it if only one user can bind its source port.  A wildcard socket with
+SO_REUSEPORT reserves the port: Linux shares it only among sockets of one user.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class HeldPorts:
     """Consecutive ports; bind sockets there with SO_REUSEPORT."""
 
     def __init__(self, ports: range) -> None:
-        """Port 0 is any free one.  Raises OSError if somebody else has one of them."""
+        """Port 0 is any free one.  Raises OSError if another user holds one of them."""
         self._sockets: list[socket.socket] = []
         try:
             for port in ports:

@@ -1,4 +1,4 @@
-"""Whether a program of this machine captures what crosses its loopback, as tcpdump does."""
+"""Detects programs such as tcpdump that capture the host's loopback device."""
 
 from __future__ import annotations
 

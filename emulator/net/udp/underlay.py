@@ -39,7 +39,7 @@ SOURCE_SOCKETS: Final = 4
 SOURCE_PORT_TRIES: Final = 100
 # What is received from one socket in one iteration of the loop.  The limit in bytes matters more:
 # ACKs are sent once an iteration, and a sender whose whole window (512 KiB) is received in one
-# iteration cannot send meanwhile.
+# iteration cannot send concurrently.
 MAX_RECEIVES_PER_TURN: Final = 64
 MAX_BYTES_PER_TURN: Final = 128 * 1024
 # After this many idle seconds a packet leaves immediately; the following ones leave together, at
@@ -283,7 +283,7 @@ class UnderlayDriver(PeerTable):
                 break
             budget -= len(batch.payload)
             source = batch.source
-            # Whoever has one of these ports has our user.
+            # Only our user can hold one of these ports.
             if senders and source[1] not in own_ports and not senders.admits(source):
                 continue
             ip = origins.get(source if self._shared else source[0])
@@ -324,7 +324,7 @@ def _is_loopback(host: str) -> bool:
 
 
 def _is_gso(batch: Batch) -> bool:
-    """Only what comes from this machine may be without a checksum."""
+    """Only what comes from the host may be without a checksum."""
     payload = batch.payload
     is_marked = payload.startswith(GSO_MARK) and len(payload) > GSO_HEADER.size
     return is_marked and _is_loopback(batch.source[0])

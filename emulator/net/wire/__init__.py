@@ -1,0 +1,1 @@
+"""Codecs for packets, frames and capture files, without I/O."""

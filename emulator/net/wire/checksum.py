@@ -14,7 +14,7 @@ def checksum(data: bytes | memoryview, initial: int = 0) -> int:
         data = bytes(data) + b"\x00"
     value = int.from_bytes(data, "big") + initial
     folded = value % 0xFFFF
-    # The residue 0 stands for both 0x0000 and 0xFFFF; a sum of nothing but zeros is the former.
+    # The residue 0 represents both 0x0000 and 0xFFFF; a sum of nothing but zeros is the former.
     if folded == 0 and value != 0:
         folded = 0xFFFF
     return folded ^ 0xFFFF

@@ -1,4 +1,4 @@
-"""Packets as one line each, in the words of ``tcpdump -n``."""
+"""One-line descriptions of packets in the format of ``tcpdump -n``."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Datagrams of Weave's sleeve: the sender's name, then frames on their way between two peers::
+"""Datagrams of Weave's sleeve: the sender's name, then frames in transit between two peers::
 
     sender[6] { source[6] destination[6] length[2] frame }*
 
-With a password there is a number of 8 octets behind the sender's name, and the rest is encrypted.
+With a password an 8-byte number follows the sender's name, and the rest is encrypted.
 """
 
 from __future__ import annotations

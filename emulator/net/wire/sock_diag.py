@@ -1,4 +1,4 @@
-"""Linux' sock_diag(7): whose a socket is, asked by its addresses.
+"""Linux's sock_diag(7): looks up the owner of a socket by its addresses.
 
 Addresses are packed, 4 or 16 bytes.  Source: linux/netlink.h, linux/sock_diag.h, linux/inet_diag.h.
 """
@@ -70,7 +70,7 @@ def emit_query(protocol: int, first: Endpoint, second: Endpoint) -> bytes:
 
 
 def parse_reply(data: bytes) -> SocketRecord | None:
-    """None: there is no such socket.  Raises WireError if Linux cannot tell."""
+    """None: there is no such socket.  Raises WireError if Linux cannot look it up."""
     if len(data) < _REPLY_AT + _ERROR.size:
         raise WireError("truncated sock_diag response")
     kind = _HEADER.unpack_from(data)[1]

@@ -94,7 +94,7 @@ def proportional(
         result.append(rs.replicas + step)
     left = to_add - added
     for index, size in enumerate(result):
-        # Growth goes to the first whole; a shrink goes on where the first has nothing to give.
+        # Growth goes entirely to the first; a shrink continues with the next once it is empty.
         result[index] = max(0, size + left)
         left -= result[index] - size
     return tuple(result)

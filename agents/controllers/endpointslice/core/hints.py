@@ -154,7 +154,7 @@ def _hint(endpoint: Object, zone: str) -> None:
 
 
 def events(service: Object, before: str, now: str) -> tuple[Emit, ...]:
-    """Return the Event for a change of ``allocate``'s result; "" stands for no annotation."""
+    """Return the Event for a change of ``allocate``'s result; "" represents no annotation."""
     if now == before or not (now or before == _IS_ENABLED):
         return ()
     type_, reason = ("Normal", ENABLED) if now == _IS_ENABLED else ("Warning", DISABLED)

@@ -124,7 +124,7 @@ def plan_slices(
         ):  # fmt: skip
             actions.append(_change(stored, ports, endpoints, labels))
     if not groups and not has_others:
-        # A Service without pods keeps one empty slice, so that it can be told from one without
+        # A Service without pods keeps one empty slice, so that it can differ from one without
         # a controller.
         keep = spare.pop(0) if spare else None
         if keep is None:
@@ -191,7 +191,7 @@ def _endpoint(backend: Backend, publish: bool) -> Object:
 
 
 def _place(endpoint: Object, zones: Mapping[str, str], near: str) -> None:
-    """Say in which zone an endpoint is, and for which clients, by the Service's distribution."""
+    """Set an endpoint's zone and hints according to the Service's traffic distribution."""
     node = endpoint.get("nodeName", "")
     zone = zones.get(node)
     if zone:

@@ -1,4 +1,4 @@
-"""How many replicas an autoscaler wants, and when it may have them; pure.
+"""Computes the desired replicas of an autoscaler, and when to scale; pure.
 
 Source: k8s.io/kubernetes/pkg/controller/podautoscaler.
 """

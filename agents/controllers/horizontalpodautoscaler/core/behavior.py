@@ -1,4 +1,4 @@
-"""How fast the number of replicas may change: ``spec.behavior``, or what holds without it."""
+"""Limits the scaling rate by ``spec.behavior`` or its defaults."""
 
 from __future__ import annotations
 

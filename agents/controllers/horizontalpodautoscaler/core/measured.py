@@ -1,4 +1,4 @@
-"""Replicas for one metric: what pods use against what they should use."""
+"""Computes the replicas for one metric from current and target usage."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# A young pod's processor use counts only once it is ready (--horizontal-pod-autoscaler-…:
+# A young pod's CPU usage counts only once it is ready (--horizontal-pod-autoscaler-…:
 # cpu-initialization-period, initial-readiness-delay).
 STARTING_S: Final = 300.0
 FIRST_READY_S: Final = 30.0
@@ -90,7 +90,7 @@ def wish_for(
     now: float,
     tolerance: tuple[float, float],
 ) -> Wish:
-    """How many replicas bring the mean use to the goal; MetricError if that cannot be said.
+    """How many replicas bring the mean use to the goal; MetricError if that is unknown.
 
     ``tolerance`` is how far the use may be below and above the goal.
     """
@@ -171,7 +171,7 @@ def _grouped(
 
 
 def _is_starting(pod: Object, sample: Sample, now: float) -> bool:
-    """Whether a pod's use is that of its start, which says nothing about its load."""
+    """Whether a pod's usage is from its startup, and so does not reflect its load."""
     condition = condition_of(pod, "Ready")
     start = (pod.get("status") or {}).get("startTime")
     if condition is None or not start:

@@ -1,4 +1,4 @@
-"""One look at an autoscaler: the replicas that its target gets, its status and events."""
+"""One evaluation of an autoscaler: its target's replicas, its status and events."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Event(NamedTuple):
 
 
 class Step(NamedTuple):
-    """The new status; with ``replicas`` the target is to be scaled, and ``reason`` says why."""
+    """The new status; with ``replicas`` the target is to be scaled, and ``reason`` explains why."""
 
     status: Object
     events: tuple[Event, ...] = ()
@@ -157,7 +157,7 @@ class Autoscaler:
         status: _Status,
         events: list[Event],
     ) -> _Found | None:
-        """The metric that wants most replicas; None if that cannot be said."""
+        """The metric that wants most replicas; None if that is unknown."""
         found: list[_Found] = []
         failures: list[tuple[str, str]] = []
         wanted = hpa["spec"].get("metrics") or ()
@@ -251,7 +251,7 @@ def _served_by_others(hpa: Object, metric: Object) -> _FailedError:
 
 
 def _amount(resource: str, value: float) -> str:
-    """Processors in thousandths, memory in bytes."""
+    """CPU in millicores, memory in bytes."""
     return f"{math.ceil(value * 1000)}m" if resource == "cpu" else str(math.ceil(value))
 
 

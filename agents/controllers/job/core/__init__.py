@@ -1,4 +1,4 @@
-"""What a Job's pods and status should be; pure.
+"""Computes the desired pods and status of a Job; pure.
 
 Source: k8s.io/kubernetes/pkg/controller/job.
 """

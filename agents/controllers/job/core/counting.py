@@ -1,7 +1,7 @@
 """Counts each pod of a Job once: a finalizer keeps it until the status has it.
 
-A pod that has ended gets into ``status.uncountedTerminatedPods``, then loses its finalizer, and
-only then is a number.  Whatever fails between, the next look at it goes on from there.
+A finished pod is added to ``status.uncountedTerminatedPods``, then loses its finalizer, and only
+then is counted.  If a step fails, the next reconcile resumes from there.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 FAILURES: Final = "batch.kubernetes.io/job-index-failure-count"
 IGNORED_FAILURES: Final = "batch.kubernetes.io/job-index-ignored-failure-count"
-# Pods counted in one pass, as their uids stand in the status (MaxUncountedPods).
+# Pods counted in one pass, as their uids are stored in the status (MaxUncountedPods).
 MAX_UNCOUNTED: Final = 500
 
 
@@ -46,7 +46,7 @@ class Tally(NamedTuple):
 
 
 def tally_of(status: Mapping[str, Any], tracked: Iterable[str]) -> Tally:
-    """What a status says, given the uids of the pods that still have their finalizer."""
+    """The counts of a status, given the uids of the pods that still have their finalizer."""
     uncounted = status.get("uncountedTerminatedPods") or {}
     tally = Tally(
         int(status.get("succeeded") or 0),
@@ -64,7 +64,7 @@ def is_tracked(pod: Mapping[str, Any]) -> bool:
 
 
 def replaces_only_failed(spec: Mapping[str, Any]) -> bool:
-    """Whether a pod that is being deleted is waited for until it has ended."""
+    """Whether a pod that is being deleted is waited for until it has exited."""
     return spec.get("podReplacementPolicy") == "Failed" or bool(spec.get("podFailurePolicy"))
 
 
@@ -75,7 +75,7 @@ def has_failed(spec: Mapping[str, Any], pod: Mapping[str, Any]) -> bool:
         return True
     if not is_deleting(pod) or phase == "Succeeded":
         return False
-    # No kubelet will say that a pod without a node has ended.
+    # No kubelet will report that a pod without a node has terminated.
     return not replaces_only_failed(spec) or not pod["spec"].get("nodeName")
 
 
@@ -131,7 +131,7 @@ def _number(pod: Mapping[str, Any], annotation: str) -> int:
 
 
 def ended_at(pod: Mapping[str, Any]) -> float:
-    """When the last of its containers ended, or it was deleted."""
+    """When the last of its containers terminated, or it was deleted."""
     status, meta = pod.get("status") or {}, pod["metadata"]
     ends = [
         parse_time(((container.get("state") or {}).get("terminated") or {}).get("finishedAt"))

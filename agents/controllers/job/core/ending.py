@@ -1,7 +1,7 @@
-"""Whether a Job ends now, and how.
+"""Decides whether a Job finishes now, and with which result.
 
-It ends in two steps.  Its condition SuccessCriteriaMet or FailureTarget says how; Complete or
-Failed follows when none of its pods is left.
+A Job finishes in two steps.  The condition SuccessCriteriaMet or FailureTarget records the result;
+Complete or Failed follows when none of its pods is left.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ REACHED: Final = End(True, "CompletionsReached", "Reached expected number of suc
 
 
 def find_end(facts: Facts) -> End | None:
-    """How the Job ends, if it does for another reason than enough successes."""
+    """The Job's result, if it finishes for a reason other than enough successes."""
     for succeeds in (True, False):
         known = condition_of(facts.job, End(succeeds, "", "").first)
         if known is not None and known.get("status") == "True":

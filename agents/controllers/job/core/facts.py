@@ -1,4 +1,4 @@
-"""What is known of a Job that has not finished: its pods, sorted and counted."""
+"""The observed state of an unfinished Job: its pods, classified and counted."""
 
 from __future__ import annotations
 

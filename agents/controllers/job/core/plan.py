@@ -1,4 +1,4 @@
-"""The next step of a Job: pods to make and to delete, and its status; a reconciler."""
+"""The next step of a Job: pods to create and to delete, and its status; a reconciler."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ class _Outcome:
         self._terminating += len(pods)
 
     def note_suspension(self) -> None:
-        """Say that the Job was suspended or goes on, if that is new."""
+        """Record that the Job was suspended or resumed, if that has changed."""
         facts = self._facts
         known = condition_of(facts.job, "Suspended")
         if (known is not None and known.get("status") == "True") == facts.suspended:
@@ -152,7 +152,7 @@ class _Outcome:
             self._start = format_time(facts.now)
 
     def plan(self, end: End | None) -> JobPlan:
-        """Count what has ended, and end the Job if nothing is left."""
+        """Count terminated pods, and finish the Job if none is left."""
         now = self._facts.now
         release, tally = self._releases(end)
         if end is not None and condition_of(self._facts.job, end.first) is None:

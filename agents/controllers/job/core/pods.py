@@ -1,4 +1,4 @@
-"""The pods that a Job lacks or has too many, and what a new one looks like."""
+"""Computes a Job's missing and surplus pods, and builds new ones."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Match(NamedTuple):
-    """``action`` is "" if no rule matches; ``message`` says why the Job fails, if it does."""
+    """``action`` is "" if no rule matches; ``message`` explains why the Job fails, if it does."""
 
     action: str = ""
     message: str = ""

@@ -1,4 +1,4 @@
-"""Which pods stand behind a Service, and on which ports; pure.
+"""The backend pods of a Service, and their ports; pure.
 
 Source: k8s.io/endpointslice/util and k8s.io/kubernetes/pkg/controller/endpoint.
 """

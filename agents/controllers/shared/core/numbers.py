@@ -1,4 +1,4 @@
-"""How many pods a workload asks for; pure."""
+"""The desired replica counts of workloads; pure."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 def replicas_of(obj: Mapping[str, Any]) -> int:
-    """``spec.replicas``, 1 where it is not said."""
+    """``spec.replicas``, 1 by default."""
     replicas = obj["spec"].get("replicas")
     return 1 if replicas is None else int(replicas)
 

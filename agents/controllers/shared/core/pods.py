@@ -36,7 +36,7 @@ def by_node(pod: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 def phase_of(pod: Mapping[str, Any]) -> str:
-    """``status.phase``, Pending where none is said."""
+    """``status.phase``, Pending by default."""
     phase: str = (pod.get("status") or {}).get("phase") or "Pending"
     return phase
 

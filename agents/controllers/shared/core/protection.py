@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def plan_protection(
     obj: Object | None, resource: Resource, finalizer: str, *, is_used: bool
 ) -> Plan:
-    """Give the object its finalizer, and take it away when it is deleted and nobody uses it."""
+    """Add the object's finalizer, and remove it when the object is deleted and unused."""
     if obj is None:
         return Plan()
     meta = obj["metadata"]

@@ -1,4 +1,4 @@
-"""Pods from templates, and the hash that tells templates apart; pure."""
+"""Pods from templates, and the hash that identifies a template; pure."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""What decides: frames, settings and texts.  Pure."""
+"""Pure logic for real programs: frames, settings and messages."""

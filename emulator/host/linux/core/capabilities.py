@@ -1,6 +1,6 @@
 """The capabilities that root of a container keeps (linux/capability.h).
 
-They count only for what the container's own namespaces own.
+They apply only to resources that the container's namespaces own.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ HEADER: Final = struct.Struct("=BBHHHH")
 NEEDS_CSUM: Final = 1
 GSO_TCPV4: Final = 1
 GSO_UDP_L4: Final = 5
-GSO_ECN: Final = 0x80  # a flag beside the type
+GSO_ECN: Final = 0x80  # a flag in addition to the type
 START: Final = HEADER.size + HEADER_LEN
 # A super-segment of 64 KiB and its headers.
 MAX_FRAME: Final = START + 65536

@@ -1,4 +1,4 @@
-"""What a real network namespace has in common with the emulated one beside it."""
+"""The configuration that a host network namespace shares with its emulated one."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOOPBACK = "lo"
 
 
 class Interface(NamedTuple):
-    """The one real interface, which stands for all emulated ones of the namespace."""
+    """The one real interface, which represents all emulated ones of the namespace."""
 
     name: str
     mac: str

@@ -1,4 +1,4 @@
-"""Why real programs cannot run on a machine, and what its owner can do."""
+"""Explains why real programs cannot run on a host, and how to fix it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ CONTAINER_OPTIONS: Final = {
 
 
 class Machine(NamedTuple):
-    """What a refusal can come from.  Settings that this kernel does not have are ""."""
+    """Possible causes of a denial.  Settings that this kernel does not have are ""."""
 
     is_linux: bool = True
     # kernel.apparmor_restrict_unprivileged_userns
@@ -29,7 +29,7 @@ class Machine(NamedTuple):
 
 
 def explain(machine: Machine, errno: int, error: str) -> str:
-    """The reason why a user namespace was refused with this error, and the remedy."""
+    """The reason why a user namespace was denied with this error, and the remedy."""
     if not machine.is_linux:
         return "a Linux kernel is required; run Podwire in a Linux virtual machine or container"
     if machine.apparmor_restricts == "1":

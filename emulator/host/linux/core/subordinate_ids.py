@@ -1,6 +1,6 @@
-"""The ids that a machine grants to an ordinary user beside its own, as /etc/subuid has them.
+"""The subordinate IDs that /etc/subuid grants to an unprivileged user.
 
-In a user namespace they are the other users: 1 is the first of them, 2 the next.
+In a user namespace they become the other users, numbered from 1.
 """
 
 from __future__ import annotations

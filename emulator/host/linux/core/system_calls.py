@@ -1,8 +1,8 @@
-"""The filter of system calls for programs of images, as the classic BPF that Linux wants (pure).
+"""The seccomp filter for programs of images, as classic BPF (pure).
 
-It refuses what changes the machine or has often had holes, much as Docker's default does.  Where
-only one user is known in a container, it also answers calls that change owners with success:
-entrypoints use them before they start a server, and would end otherwise.
+Like Docker's default, it denies calls that change the host or have often had vulnerabilities.  If a
+container has only one user, calls that change owners also report success: entrypoints use them
+before starting a server, and would otherwise fail.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ class Instruction(NamedTuple):
 
 
 def filter_of(machine: str, *, pretends: bool) -> list[Instruction]:
-    """The filter for programs on ``machine``, as ``uname -m`` says it; KeyError for others.
+    """The filter for programs on ``machine``, as ``uname -m`` prints it; KeyError for others.
 
     With ``pretends`` changes of owners succeed without effect.
     """

@@ -1,4 +1,4 @@
-"""Finds the user of a container by its image's own files."""
+"""Resolves a container's user from the files of its image."""
 
 from __future__ import annotations
 

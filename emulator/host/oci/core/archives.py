@@ -40,7 +40,7 @@ MAX_DOCUMENTS: Final = 1000
 
 
 class ArchivedLayer(NamedTuple):
-    """A layer's file in the archive; its digest is "" where the archive does not tell it."""
+    """A layer's file in the archive; its digest is "" where the archive does not give it."""
 
     path: str
     digest: str

@@ -13,9 +13,9 @@ from typing import Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
 
-# Indexes and manifests; registries refuse larger ones, and so does containerd.
+# Indexes and manifests; registries reject larger ones, and so does containerd.
 MAX_DOCUMENT_BYTES: Final = 8 * 1024 * 1024
-# As many as overlayfs mounts at once, and as Docker allows.
+# As many as overlayfs mounts together, and as Docker allows.
 MAX_LAYERS: Final = 127
 INDEX_TYPES: Final = (
     "application/vnd.oci.image.index.v1+json",
@@ -25,13 +25,13 @@ MANIFEST_TYPES: Final = (
     "application/vnd.oci.image.manifest.v1+json",
     "application/vnd.docker.distribution.manifest.v2+json",
 )
-# What ``uname -m`` says → what images say.
+# What ``uname -m`` prints → the architecture names of images.
 ARCHITECTURES: Final = {"x86_64": "amd64", "aarch64": "arm64"}
 _DIGEST: Final = re.compile(r"sha256:[0-9a-f]{64}")
 
 
 class ImageError(PodwireError):
-    """An image cannot be used; the text says why."""
+    """An image cannot be used; the text explains why."""
 
 
 class PlatformError(ImageError):
@@ -44,7 +44,7 @@ def digest_of(data: bytes) -> str:
 
 
 def check_digest(found: str, wanted: str, what: str) -> None:
-    """Raise ImageError if content is not what its name says."""
+    """Raise ImageError if content does not match its digest."""
     if found != wanted:
         raise ImageError(f"{what} is damaged: its digest is {found}, expected {wanted}")
 

@@ -55,7 +55,7 @@ class Endpoint(NamedTuple):
 
 
 def is_loopback(hostname: str) -> bool:
-    """Return whether a host, without port or brackets, is this machine."""
+    """Return whether a host, without port or brackets, is the host."""
     ip = addr.address_or_none(hostname)
     return hostname == "localhost" if ip is None else addr.is_loopback(addr.unmapped(ip))
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 MAX_LINKS: Final = 40
 # Components of a path.  Python removes a tree recursively; node_modules reaches about 30.
 MAX_DEPTH: Final = 256
-# Names by which a layer says what it removes from those below (OCI's image-spec, layer.md).
+# Names by which a layer marks deletions from lower layers (OCI's image-spec, layer.md).
 WHITEOUT: Final = ".wh."
 OPAQUE: Final = ".wh..wh..opq"
 # aufs' own entries, which mean nothing to others.

@@ -97,7 +97,7 @@ def shares_credentials(first: str, other: str) -> bool:
 
 
 def complaint(status: int, reason: str, body: bytes) -> str:
-    """The text of a refusal, with what the registry says itself."""
+    """The message for a rejected request, including the registry's explanation."""
     try:
         errors = json.loads(body)["errors"]
         message = "; ".join(f"{each['code'].lower()}: {each.get('message', '')}" for each in errors)

@@ -1,1 +1,1 @@
-"""What ``runtime`` decides without sockets and clocks."""
+"""Pure logic of the peer UID check."""

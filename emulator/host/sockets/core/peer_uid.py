@@ -1,7 +1,7 @@
-"""Decides whose connections and datagrams a server without credentials takes.
+"""Decides whose connections and datagrams a server without credentials accepts.
 
-On a machine that several people use, all of them can reach its loopback addresses.  Linux knows
-whose socket is at the other end, so only the server's owner and root are let in.
+All users of a shared host can reach its loopback addresses.  Linux reports the owner of the peer
+socket, so only the server's owner and root are admitted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ FIRST_OPEN_PORT: Final = 1024
 # same one at several addresses.
 FIRST_SENDING_PORT: Final = 32768
 # How long a source of datagrams is remembered.  When its socket is closed, its port could be taken
-# by somebody else; the look-up takes 30 microseconds.
+# by another user; the look-up takes 30 microseconds.
 REMEMBER_S: Final = 2.0
 # Sources that are remembered; beyond it the oldest is forgotten.  In a cluster of 1000 nodes each
 # can hear all others from four ports.
@@ -37,7 +37,7 @@ class Verdict(NamedTuple):
 
     admitted: bool
     uid: int | None = None
-    # Why a user's own socket is refused.
+    # Why a user's own socket is rejected.
     reason: str = ""
 
 
@@ -59,7 +59,7 @@ def authorize_connection(
     owner: int,
     reports_closed: bool,
 ) -> Verdict:
-    """Decide on a connection from what Linux says of the client's socket.
+    """Decide on a connection from what Linux reports about the client's socket.
 
     Without a connected socket of these addresses, Linux finds one that listens at the client's.
     """
@@ -72,7 +72,7 @@ def authorize_connection(
 
 
 def authorize_server(record: SocketRecord | None, owner: int) -> Verdict:
-    """Decide on a server from what Linux says of its listening socket."""
+    """Decide on a server from what Linux reports about its listening socket."""
     if record is None or record.state != LISTEN:
         return Verdict(False)
     return Verdict(record.uid in (ROOT, owner), record.uid)
@@ -83,9 +83,9 @@ def authorize_sender(
 ) -> Verdict:
     """Decide on datagrams from ``port`` of an address where Linux finds the socket ``record``.
 
-    A socket can send with any address of its host, but only with its own port.  So somebody who has
+    A socket can send with any address of its host, but only with its own port.  So a user who has
     the same port elsewhere could pass for the user of ``record``.  The servers of a cluster's nodes
-    never send to each other's from their well-known ports: ``is_node`` refuses these.
+    never send to each other's from their well-known ports: ``is_node`` rejects these.
     """
     if port < FIRST_OPEN_PORT:
         return Verdict(True, ROOT)
@@ -124,14 +124,14 @@ class Sources:
 
 
 class Reports:
-    """Limits the log lines about users who are refused."""
+    """Limits the log lines about users who are rejected."""
 
     def __init__(self) -> None:
-        # (server, user) → when it was reported, and how often it was refused since.
+        # (server, user) → when it was reported, and how often it was rejected since.
         self._reported: dict[tuple[str, int | None], tuple[float, int]] = {}
 
     def count(self, what: str, uid: int | None, *, now: float) -> int:
-        """Count a refusal; returns how many there were since the last line if one is due, or 0."""
+        """Count a rejection; return the number since the last log line if one is due, or 0."""
         key = what, uid
         at, count = self._reported.pop(key, (now - REPORT_INTERVAL_S, 0))
         is_due = now - at >= REPORT_INTERVAL_S

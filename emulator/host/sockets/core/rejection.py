@@ -1,6 +1,6 @@
-"""Tells a client why it is refused, in the protocol that it speaks.
+"""Explains a rejection to a client in the client's protocol.
 
-Known by its first bytes: HTTP, gRPC, BGP, and serf's RPC.  Others only see the end.
+HTTP, gRPC, BGP and serf's RPC are detected by their first bytes.  Other clients are disconnected.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _SERF: Final = b"\x82"
 
 
 class Rejection:
-    """One refused connection: pass on what arrives, and send what ``receive`` returns."""
+    """One rejected connection: pass on what arrives, and send what ``receive`` returns."""
 
     def __init__(self, text: str) -> None:
         self._text = text

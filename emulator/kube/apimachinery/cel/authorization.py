@@ -1,4 +1,4 @@
-"""What ``authorizer`` can be asked (k8s.io/apiserver/pkg/cel/library/authz.go)."""
+"""The ``authorizer`` library (k8s.io/apiserver/pkg/cel/library/authz.go)."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Decision:
 
 
 class Check(NamedTuple):
-    """A question that lacks its verb; ``cel_type`` says how much there is of it."""
+    """An authorization request without its verb; ``cel_type`` is the stage of the builder."""
 
     decide: Callable[[Attributes, str], Decision]
     attributes: Attributes

@@ -1,4 +1,4 @@
-"""Finds what is wrong with an expression before it is used, from the types of its variables."""
+"""Type-checks an expression against the types of its variables."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ class _Checker:
         return self._call(node, names)
 
     def _entry(self, node: Node, names: Mapping[str, Type]) -> Type:
-        """A member of a list, map or object; behind a ``?`` stands an optional one."""
+        """A member of a list, map or object; a ``?`` makes it optional."""
         if node.kind not in ("?entry", "?field"):
             return self.type_of(node, names)
         found = self.type_of(node.args[0], names)

@@ -1,4 +1,4 @@
-"""What operators do: fields, indexes, sums, comparisons."""
+"""The operators: field selection, indexing, arithmetic and comparison."""
 
 from __future__ import annotations
 
@@ -186,7 +186,7 @@ def _compared(name: str) -> Callable[[Any, Any, Budget], bool]:
 def charge(value: Any, budget: Budget) -> int:
     """Take as many steps as a value has parts, and return them.
 
-    The same part can stand in many places, so a value can be larger than the work that made it.
+    The same part can occur in many places, so a value can be larger than the work that made it.
     """
     if type(value) not in (list, dict):
         return 1

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
     Part = Callable[["Run"], Any]
 
-# Steps of all expressions asked of one object: about a second of processor time.  Upstream has a
+# Steps of all expressions evaluated for one object: about a second of CPU time.  Upstream has a
 # budget of 10,000,000, which takes Go as long.
 MAX_STEPS: Final = 2_000_000
 _SIZED: Final = (str, bytes, list, dict)
@@ -395,7 +395,7 @@ def _logic(parts: list[Part], *, decides: bool) -> Part:
         try:
             first = truth(left(run))
         except CelError:
-            with contextlib.suppress(CelError):  # the first error is the one that is told
+            with contextlib.suppress(CelError):  # the first error is the one that is reported
                 if truth(right(run)) is decides:
                     return decides
             raise

@@ -135,7 +135,7 @@ class SchemaRules:
         return _Part(self._schema, is_root=True)
 
     def validate(self, value: Object, old: Object | None, *, transitions: bool) -> list[FieldError]:
-        """What rules say of an object: those that compare it with the old one, or all others."""
+        """Evaluate an object's rules: those that compare it with the old one, or all others."""
         out: list[FieldError] = []
         try:
             self._root.validate(value, old, "", Budget(), out, transitions=transitions)
@@ -149,7 +149,7 @@ class SchemaRules:
 
 
 def _usable(section: Object, itself: Type) -> _Rule | None:
-    """A compiled rule; None for one that is refused today but was stored by an earlier release."""
+    """A compiled rule; None for one that is rejected today but was stored by an earlier release."""
     try:
         return compile_rule(section, itself)
     except (ExpressionError, ValueError):
@@ -203,7 +203,7 @@ class _Part:
                 part.validate(each, before, f"{path}[{i}]", budget, out, transitions=transitions)
 
     def _by_keys(self, old: Any) -> dict[str, Any]:
-        """Old members of a list whose members have keys; those of others cannot be told apart."""
+        """Old members of a list whose members have keys; those of others cannot be correlated."""
         if self.schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
             return {}
         return {self._keys(each): each for each in old}

@@ -1,4 +1,4 @@
-"""The functions of the language itself, and of its extensions for texts and sets."""
+"""CEL's standard functions, and its string and set extensions."""
 
 from __future__ import annotations
 

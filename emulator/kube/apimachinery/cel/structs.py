@@ -1,7 +1,7 @@
-"""Objects that expressions make: ``Object{spec: Object.spec{replicas: 3}}``, ``JSONPatch{…}``.
+"""Objects that expressions construct: ``Object{spec: Object.spec{replicas: 3}}``, ``JSONPatch{…}``.
 
-Only expressions that change objects can make any.  The type of a field is named by its path from
-the root; what fields there are is found out when the object is merged into another.
+Only mutation expressions can construct them.  A field's type is named by its path from the root;
+field names are validated when the object is merged into another.
 
 Source: k8s.io/apiserver/pkg/cel/{mutation,library/jsonpatch.go}.
 """
@@ -57,7 +57,7 @@ _PATCH_FIELDS: Final = {"op": STRING, "path": STRING, "from": STRING, "value": D
 
 
 def no_structs(name: str) -> Type | None:
-    """Most expressions only judge."""
+    """Most expressions only validate."""
     return None
 
 
@@ -117,7 +117,7 @@ def overloads() -> list[Overload]:
 
 
 class _Writer:
-    """Makes JSON of a value, and notes objects that do not stand where their names say."""
+    """Converts a value to JSON, and records objects whose path differs from their type name."""
 
     def __init__(self, budget: Budget) -> None:
         self._budget = budget
@@ -125,7 +125,7 @@ class _Writer:
         self.misplaced: list[str] = []
 
     def write(self, value: Any, path: str, depth: int = 0) -> Any:
-        # The same part can stand in many places, so what is small can become large here.
+        # The same part can occur in many places, so what is small can become large here.
         self._budget.take(1)
         if depth > MAX_NESTED:
             raise CelError(f"lists and maps are nested more than {MAX_NESTED} levels deep")
@@ -180,7 +180,7 @@ class _Writer:
 def to_json(value: Any, budget: Budget) -> Any:
     """What a value is in an object; CelError or TooMuchWorkError.
 
-    ValueError if it is an object whose parts do not stand where the names of their types say.
+    ValueError if it is an object whose parts are not at the paths that their types name.
     """
     writer = _Writer(budget)
     found = writer.write(value, value.cel_type if isinstance(value, Struct) else "")

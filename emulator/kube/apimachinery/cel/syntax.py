@@ -1,4 +1,4 @@
-"""Expressions as text: their tokens and their tree."""
+"""The lexer, parser and syntax tree of expressions."""
 
 from __future__ import annotations
 

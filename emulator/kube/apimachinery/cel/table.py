@@ -1,4 +1,4 @@
-"""Every function by its name, and what operators take."""
+"""The table of functions by name, and the signatures of operators."""
 
 from __future__ import annotations
 

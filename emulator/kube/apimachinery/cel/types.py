@@ -14,7 +14,7 @@ _WORD: Final = re.compile(r"[\w.]+|[<>(),]")
 class Type(NamedTuple):
     """``name`` is that of values.type_name, ``params`` are those of lists, maps and optionals.
 
-    An object has ``fields``; ``A`` stands for any one type within a signature.
+    An object has ``fields``; ``A`` represents any one type within a signature.
     """
 
     name: str
@@ -44,7 +44,7 @@ _SHORT: Final = {
         for each in ("Authorizer", "PathCheck", "GroupCheck", "ResourceCheck", "Decision")
     },
 }  # fmt: skip
-# What stands before the names of some functions.
+# The namespace prefixes of some functions.
 _NAMESPACES: Final = ("sets.", "optional.", "format.", "ip.")
 
 
@@ -100,7 +100,7 @@ _PLAIN: Final = frozenset(
 
 
 def fits(wanted: Type, given: Type, bound: dict[str, Type]) -> bool:
-    """Whether a value of a type can be a parameter; ``bound`` is what ``A`` stands for."""
+    """Whether a value of a type can be a parameter; ``bound`` is what ``A`` represents."""
     if "dyn" in (wanted.name, given.name):
         return True
     if wanted.name == "A":
@@ -119,7 +119,7 @@ def fits(wanted: Type, given: Type, bound: dict[str, Type]) -> bool:
 
 
 def resolved(result: Type, bound: dict[str, Type]) -> Type:
-    """A result with what ``A`` stands for."""
+    """A result with what ``A`` represents."""
     if result.name == "A":
         return bound.get("A", DYN)
     return result._replace(params=tuple(resolved(each, bound) for each in result.params))

@@ -93,7 +93,7 @@ _NUMBERS: Final = (int, Uint, float)
 
 
 def type_name(value: Any) -> str:
-    """``int``, ``string`` and so on; other objects say their own in ``cel_type``."""
+    """``int``, ``string`` and so on; other objects define theirs in ``cel_type``."""
     return _NAMES.get(type(value)) or str(getattr(value, "cel_type", "dyn"))
 
 

@@ -1,1 +1,1 @@
-"""The built-in kinds: a folder for each API group, a file for each kind; see ``table.py``."""
+"""The built-in kinds: a package for each API group, a module for each kind; see ``table.py``."""

@@ -1,4 +1,4 @@
-"""Quantities of resources, and counts that may be shares."""
+"""Resource quantities, and counts that may be percentages."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The kinds of API servers of 2017 (Kubernetes 1.5) and 2018 (1.11).
 
-They have today's kinds, and beside them the versions in which manifests of that time have them.
-Sources: pkg/apis/{extensions,apps}/v1beta1/defaults.go and plugin/pkg/admission/serviceaccount of
-these releases.
+They serve today's kinds, plus the API versions that manifests of that time use.  Sources:
+pkg/apis/{extensions,apps}/v1beta1/defaults.go and plugin/pkg/admission/serviceaccount of these
+releases.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Every built-in kind there is, one line each, in the order of discovery.
+"""The registry of built-in kinds, in discovery order.
 
 A kind is a file with a record at its end, ``batch/alarm.py`` for example::
 
@@ -41,16 +41,16 @@ A kind is a file with a record at its end, ``batch/alarm.py`` for example::
         ),
     )
 
-To add one, write the file and name it in ``KINDS``.  ``ResourceType`` and its ``Strategy`` say what
-else can differ by kind.  ``podspec/`` and the modules beside this one have what several kinds
-share: ``workload`` for whatever makes pods from a template, ``labelselector``, ``ports``.
+To add one, write the file and name it in ``KINDS``.  ``ResourceType`` and its ``Strategy`` define
+what else can differ by kind.  ``podspec/`` and this package's modules have what several kinds
+share: ``workload`` for whatever creates pods from a template, ``labelselector``, ``ports``.
 
 A kind that Kubernetes has, too, names its type in ``schema``; its fields and documents are in
-``agents/apiserver/data``, which ``python -m podwire.agents.apiserver.data.generate`` makes for all
-kinds of this table.
+``agents/apiserver/data``, which ``python -m podwire.agents.apiserver.data.generate`` generates for
+all kinds of this table.
 
-A kind of another package is named by its module:
-``ApiServerConfig(…, kinds=("my_package.alarm",))`` serves that module's ``KIND`` beside these.
+A kind of another package is named by its module: ``ApiServerConfig(…,
+kinds=("my_package.alarm",))`` serves that module's ``KIND`` in addition.
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ KINDS: Final = (
 
 
 def load_kinds(more: Iterable[str] = ()) -> tuple[ResourceType, ...]:
-    """Import all kinds; ``more`` are modules with kinds of their own.
+    """Import all kinds; ``more`` are modules with additional kinds.
 
     Raises UsageError for a module that is missing or has no record.
     """

@@ -1,4 +1,4 @@
-"""What the kinds share that make pods from a template."""
+"""Code shared by the kinds that create pods from a template."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Merges what a MutatingAdmissionPolicy wants into an object, as server-side apply merges.
 
-Nobody becomes the owner of a field.  What could only be replaced as a whole is refused: a policy
-that names a part of it would remove the others.
+No manager takes ownership of a field.  Atomic values are rejected: a policy that names a part of
+one would remove the other parts.
 
 Source: k8s.io/apiserver/pkg/admission/plugin/policy/mutating/patch/smd.go, structured-merge-diff.
 """

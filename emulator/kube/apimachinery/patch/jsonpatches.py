@@ -1,4 +1,4 @@
-"""JSON patches (RFC 6902) as the API server applies them, with its library's words for failures.
+"""JSON patches (RFC 6902) as the API server applies them, with its library's error messages.
 
 Source: gopkg.in/evanphx/json-patch.v4.
 """

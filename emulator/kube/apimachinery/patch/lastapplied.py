@@ -1,8 +1,8 @@
-"""The way from client-side to server-side apply, as upstream paves it for kubectl.
+"""The migration between client-side and server-side apply, as upstream does it for kubectl.
 
 ``kubectl apply`` leaves what it applied in an annotation.  ``kubectl apply --server-side`` may
 change those fields without a conflict, as they are the same user's, and the annotation follows, so
-that there is a way back (apimachinery/pkg/util/managedfields/internal/lastapplied*.go).
+that the migration is reversible (apimachinery/pkg/util/managedfields/internal/lastapplied*.go).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ KUBECTL: Final = "kubectl"
 def client_side_fields(
     resource: ResourceType, live: Object, have: PathSet, walker: Walker
 ) -> PathSet:
-    """The fields that client-side apply set last and that nobody has changed since.
+    """The fields that client-side apply set last and that are unchanged since.
 
     ``have`` are all of the object.
     """

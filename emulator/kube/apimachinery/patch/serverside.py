@@ -2,8 +2,8 @@
 
 Every manager has one entry per operation and subresource in ``metadata.managedFields``.  An Update
 takes over what it changed; an Apply owns what its manifest names, gives up what the manifest no
-longer names (and removes it unless somebody else owns it too), and conflicts where it would change
-what another manager owns.
+longer names (and removes it unless it has another owner), and conflicts where it would change what
+another manager owns.
 """
 
 from __future__ import annotations
@@ -272,7 +272,7 @@ def _remove_item(
 
 
 def clean_manifest(manifest: Object) -> Object:
-    """A manifest without nulls; StatusError 400 if it brings managedFields of its own."""
+    """A manifest without nulls; StatusError 400 if it contains managedFields."""
     if dig(manifest, "metadata", "managedFields"):
         raise StatusError(400, "BadRequest", "metadata.managedFields must be nil")
     out: Object = copy_without_nulls(manifest)

@@ -172,7 +172,7 @@ def _is_directive(value: Any) -> bool:
 
 
 def _identities(values: list[Any], key: str) -> list[Any]:
-    """What tells each item of a list from the others, for use in dicts."""
+    """The identity of each list item, for use in dicts."""
     return [_hashable(v.get(key) if key and isinstance(v, dict) else v) for v in values]
 
 
@@ -194,7 +194,7 @@ def _places(values: list[Any], key: str = "") -> dict[Any, int]:
 def _reorder(merged: list[Any], live: Mapping[Any, int], order: list[Any], key: str) -> list[Any]:
     """Order a merged list: the patch's order, mixed with items only the live list has.
 
-    Two sorted lists are merged by where both items stood in the live list, whose ``_places`` are
+    Two sorted lists are merged by where both items were in the live list, whose ``_places`` are
     ``live``; where one of them is new, the live list's item goes first (upstream
     normalizeElementOrder, mergeSortedSlice).
     """

@@ -1,4 +1,4 @@
-"""How many pods PodDisruptionBudgets let go, as the controller counts and evictions take them.
+"""How many disruptions PodDisruptionBudgets allow, for the controller and for evictions.
 
 Source: k8s.io/kubernetes/pkg/registry/core/pod/storage/eviction.go.
 """

@@ -1,4 +1,4 @@
-"""LimitRanges: what they fill in and refuse (plugin/pkg/admission/limitranger; pure)."""
+"""LimitRanges: defaulting and validation (plugin/pkg/admission/limitranger; pure)."""
 
 from __future__ import annotations
 

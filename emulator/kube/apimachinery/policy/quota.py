@@ -22,11 +22,11 @@ Amounts = dict[str, str]
 
 # Requests that a quota may also name without ``requests.``.
 _BARE: Final = ("cpu", "memory", "ephemeral-storage")
-# If a quota names one of these, every container has to say how much it takes.
+# If a quota names one of these, every container has to specify its amount.
 _TO_BE_SPECIFIED: Final = frozenset(
     ("cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory")
 )
-# Kinds with a name of their own for their number.
+# Kinds with a dedicated name for their count.
 _COUNTED: Final = frozenset(
     ("configmaps", "persistentvolumeclaims", "replicationcontrollers", "resourcequotas", "secrets",
      "services")
@@ -43,7 +43,7 @@ def add(total: Amounts, more: Amounts) -> None:
 def amounts_of_pod(spec: Object, kind: str) -> Amounts:
     """The ``requests`` or ``limits`` of all containers.
 
-    Init containers run one after the other, beside the sidecars that started before them.
+    Init containers run one after the other, alongside the sidecars that started before them.
     """
     total: Amounts = {}
     for container in items(spec, "containers"):
@@ -81,7 +81,7 @@ def usage(group_resource: str, obj: Object, now: float) -> Amounts:
 
 
 def _counts(pod: Object, now: float) -> bool:
-    """Not a pod that has ended, or should have by now."""
+    """Not a pod that has terminated, or should have by now."""
     if dig(pod, "status", "phase") in ("Succeeded", "Failed"):
         return False
     # The grace period is part of this time.

@@ -1,4 +1,4 @@
-"""The types of a custom resource, made of its schema, in the form that built-in kinds have."""
+"""The types of a custom resource, derived from its schema, in the form that built-in kinds have."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _SCALARS: Final = {"string": "s", "integer": "I", "number": "n", "boolean": "b"}
 
 
 def schema_shapes(schema: Object, known: Shapes) -> Shapes:
-    """The types of a schema, ``ROOT`` among them, beside the built-in ones."""
+    """The types of a schema, ``ROOT`` among them, plus the built-in ones."""
     types: dict[str, dict[str, Any]] = {}
     root = _struct(schema, ROOT, types)
     root["f"] |= {"apiVersion": "s", "kind": "s", "metadata": "@meta.v1.ObjectMeta"}

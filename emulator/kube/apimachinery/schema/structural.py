@@ -24,7 +24,7 @@ _PRESERVE: Final = "x-kubernetes-preserve-unknown-fields"
 _EMBEDDED: Final = "x-kubernetes-embedded-resource"
 # JSON that defaults may add to an object, where each item of a list gets them: a request's limit.
 MAX_DEFAULT_BYTES: Final = 3 * 1024 * 1024
-# What every object has, whatever its schema says; the metadata has a type of its own.
+# What every object has, whatever its schema defines; the metadata has a separate type.
 _ENVELOPE: Final = ("apiVersion", "kind", "metadata")
 # The values of a schema with no other fields than these need no other check than of their type.
 _NO_RULES: Final = frozenset(("type", "description", "default", "example", "title"))
@@ -121,7 +121,7 @@ def validate(value: Any, schema: Object, path: str = "") -> list[FieldError]:
 
 
 class _TooCostlyPatternError(Exception):
-    """Ends a validation."""
+    """Aborts a validation."""
 
     def __init__(self, error: FieldError) -> None:
         super().__init__()

@@ -1,1 +1,1 @@
-"""The network devices of a namespace, one kind a file."""
+"""The network devices of a namespace, one module per type."""

@@ -1,4 +1,4 @@
-"""What every network device has: index, name, address, flags, counters, taps."""
+"""The base class of network devices: index, name, address, flags, counters, taps."""
 
 from __future__ import annotations
 
@@ -118,7 +118,7 @@ class Device:
     # -- frames ----------------------------------------------------------------------------------
 
     def transmit(self, skb: Skb) -> Drop | None:
-        """Send a frame; a Drop says why it did not leave (already counted)."""
+        """Send a frame; a Drop explains why it did not leave (already counted)."""
         if not self.up:
             return self._count_tx_drop(
                 skb, Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down")
@@ -141,7 +141,7 @@ class Device:
         return drop
 
     def pass_unheard(self, skb: Skb) -> bool:
-        """Send an ARP message if nobody at the other end minds it; False if it was not sent."""
+        """Send an ARP message if the peer would ignore it; False if it was not sent."""
         return False
 
     def _xmit(self, skb: Skb) -> Drop | None:

@@ -113,7 +113,7 @@ class Bridge(Device):
     def _prerouting(self, port: Device, skb: Skb) -> bool:
         """br_nf_pre_routing: the hook, and a new destination MAC after destination NAT.
 
-        False if the frame ended here or waits for its other fragments.
+        False if the frame was consumed or waits for its other fragments.
         """
         ns = self.ns
         if not skb.gso_size:

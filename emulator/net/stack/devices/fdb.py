@@ -1,4 +1,4 @@
-"""Learnt and permanent forwarding entries of bridges and vxlan devices."""
+"""Learned and permanent forwarding entries of bridges and vxlan devices."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.skb import Skb
     from podwire.emulator.net.stack.timers import Timer
 
-# Entries learnt by one device; more are not learnt, their frames are flooded.  Linux has no bound
+# Entries learned by one device; more are not learned, their frames are flooded.  Linux has no bound
 # by default (fdb_max_learned, vxlan maxaddr).  Weave's bridge learns every pod of the cluster: up
 # to 110 on each of 200 nodes.
 MAX_LEARNED: Final = 65536
@@ -44,7 +44,7 @@ class FdbEntry:
 
 
 class Fdb:
-    """One device's entries by MAC: learnt ones age, permanent and local ones stay."""
+    """One device's entries by MAC: learned ones age, permanent and local ones stay."""
 
     __slots__ = ("_kernel", "_timer", "ageing_s", "entries")
 

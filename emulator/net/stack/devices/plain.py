@@ -1,4 +1,4 @@
-"""lo, dummy and veth: the devices without state of their own."""
+"""The stateless devices: lo, dummy and veth."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ class Veth(Device):
     def pass_unheard(self, skb: Skb) -> bool:
         """Count a message that the other end would ignore, as if it had been sent there.
 
-        A new pod tells its address to all pods of the node, and hardly one of them wants to know.
+        A new pod announces its address to all pods of the node, and nearly all ignore it.
         """
         peer = self.peer
         if peer is None or not peer.up or peer.master is not None or self.taps or peer.taps:

@@ -37,7 +37,7 @@ class PodImpairments:
         self._two_sided = [fault for fault in faults if fault.far]
         self._pods: dict[int, frozenset[Target]] = {}
         self._hosts: dict[int, frozenset[Target]] = {}
-        # By source and destination; 0 stands for any address.  Only known addresses get an entry.
+        # By source and destination; 0 represents any address.  Only known addresses get an entry.
         self._links: dict[tuple[int, int], list[ImpairedLink]] = {}
 
     def set_endpoints(

@@ -1,1 +1,1 @@
-"""The flow cache: what the slow path decided for one packet, repeated for the next ones."""
+"""The flow cache: replays the slow path's decisions for later packets of a flow."""

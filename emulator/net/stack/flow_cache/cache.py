@@ -1,4 +1,4 @@
-"""The flow cache: what the slow path decided for one packet, repeated for the next ones.
+"""The flow cache: replays the slow path's decisions for later packets of a flow.
 
 Theory of operation.  The first packet of a flow goes through every layer with a FlowLog, in which
 each stage records what repeating it needs: counters, connections, learned FDB entries, the smallest

@@ -1,4 +1,4 @@
-"""The log of one packet on the slow path, from which the flow cache makes an entry."""
+"""The log of one packet on the slow path, from which the flow cache builds an entry."""
 
 from __future__ import annotations
 

@@ -279,7 +279,7 @@ class Addressing:
         return route
 
     def _with_nexthops(self, route: Route) -> Route:
-        """Check each next hop like a route of its own; one alone makes no multipath route."""
+        """Check each next hop like a separate route; one alone makes no multipath route."""
         if len(route.nexthops) > MAX_NEXTHOPS:
             raise UsageError("RTNETLINK answers: Invalid argument")
         hops = []

@@ -16,7 +16,7 @@ from podwire.emulator.net.addr import IP_MAX, Prefix, mask_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-# Routes of one table; fib_trie has no limit of its own; this one keeps a faulty agent from using up
+# Routes of one table; fib_trie has no limit; this one keeps a faulty agent from using up
 # the node's memory.  A full Internet table would be a million, a cluster of 300 nodes is 300.
 MAX_ROUTES: Final = 65536
 
@@ -98,7 +98,7 @@ class Route:
     """One route.  ``scope`` "" means the one iproute2 derives: link without a gateway, else global.
 
     ``linkdown`` is set in dumps only: the device has no carrier.  A route with ``nexthops`` has no
-    device or gateway of its own; lookups return one of its ``paths``.
+    device or gateway itself; lookups return one of its ``paths``.
     """
 
     dst: Prefix

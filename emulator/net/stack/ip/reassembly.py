@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S: Final = 30.0  # net.ipv4.ipfrag_time
 # Bytes of fragments a namespace keeps (net.ipv4.ipfrag_high_thresh), each with the memory it takes
-# beside its payload, as the kernel counts the whole buffer.
+# in addition to its payload, as the kernel counts the whole buffer.
 HIGH_THRESHOLD = 4 * 1024 * 1024
 FRAGMENT_OVERHEAD: Final = 512
 # Fragments of one packet: 65,535 bytes in units of 8 would be thousands, which no real sender

@@ -1,9 +1,9 @@
-"""Checks of a changed table: how deep chains lead, loops, and where matches and targets may stand.
+"""Validates a changed table: chain depth, loops, and where matches and targets are allowed.
 
-The kernel looks at every chain that packets can reach.  So that a change costs what it changes, and
-not what the table has, each chain keeps two bounds of the last check: ``height``, how many chains
-deep a packet can get from it at most, and ``bases``, all built-in chains that may lead to it.  A
-change that leaves heights within their bounds needs no look at the other chains.
+The kernel checks every reachable chain.  To keep the cost proportional to the change, each chain
+stores two bounds from the last check: ``height``, the maximum depth reachable from it, and
+``bases``, the built-in chains that may reach it.  A change that keeps heights within their bounds
+does not need to check the other chains.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.netfilter.rules import Rule
 
-# Chains a packet may be in at once (NFT_JUMP_STACK_SIZE).
+# The maximum depth of nested chains (NFT_JUMP_STACK_SIZE).
 MAX_JUMP_DEPTH: Final = 16
 
 
@@ -33,7 +33,7 @@ UNKNOWN: Final = Bounds(0, frozenset())
 
 
 class ChainCheckError(Exception):
-    """The kernel refuses the table; ``path`` are the chains from the built-in one."""
+    """The kernel rejects the table; ``path`` are the chains from the built-in one."""
 
     def __init__(self, reason: str, path: Iterable[str]) -> None:
         super().__init__(reason)

@@ -1,8 +1,8 @@
-"""Change a table all or nothing.
+"""Atomic changes to a table.
 
 A ``TableEdit`` collects the commands of one ``iptables`` call, or of one table of a rule file, on
-copies of the chains they touch.  ``commit`` checks the whole as the kernel would and only then
-puts it in place.
+copies of the chains they touch.  ``commit`` validates the result as the kernel would before
+installing it.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ NO_RULE: Final = "Bad rule (does a matching rule exist in that chain?)."
 
 
 class EditError(UsageError):
-    """iptables itself refuses the command; exit code 1, text after ``iptables: ``."""
+    """iptables itself rejects the command; exit code 1, text after ``iptables: ``."""
 
 
 class TransactionError(UsageError):
-    """The kernel refuses the change; exit code 4."""
+    """The kernel rejects the change; exit code 4."""
 
 
 def check_size(table: Table, more: int, operation: str) -> None:
-    """Refuse so many more rules if that is too many."""
+    """Reject the given number of additional rules if it exceeds the limit."""
     total = table.size + more
     if total > MAX_RULES:
         raise TransactionError(
@@ -59,7 +59,7 @@ class _Staged:
     """The copy of one chain.
 
     ``changes`` are the places where rules were replaced, inserted or deleted, one after the other;
-    None if the chain was written anew.
+    None if the chain was rewritten.
     """
 
     __slots__ = ("changes", "counters", "policy", "rules")
@@ -79,7 +79,7 @@ class _Staged:
 
     @property
     def added(self) -> Iterable[Rule]:
-        """The rules that are new, or all of a chain that was written anew."""
+        """The rules that are new, or all of a chain that was rewritten."""
         if self.changes is None:
             return self.rules
         gone = {id(old) for _, old, _ in self.changes}
@@ -195,7 +195,7 @@ class TableEdit:
         self._declared.add(name)
 
     def declares(self, name: str) -> bool:
-        """Whether the chain was begun anew by ``declare``."""
+        """Whether the chain was reset by ``declare``."""
         return name in self._declared
 
     def new_chain(self, name: str) -> None:
@@ -241,7 +241,7 @@ class TableEdit:
                 staged = self._stage(name)
                 for index, rule in enumerate(staged.rules):
                     if rule.spec.next_chain == old:
-                        # A new rule: if this edit is refused, the old one must be unchanged.
+                        # A new rule: if this edit is rejected, the old one must be unchanged.
                         counter = rule.counter
                         spec = rule.spec._replace(jump=new)
                         self._put(staged, index, rule, Rule(spec, counter.packets, counter.bytes))

@@ -1,8 +1,8 @@
-"""What a match or target of iptables is made of.
+"""The base of iptables extensions (matches and targets).
 
 An extension is a frozen record of its options.  It is built from the options given on a command
 line, prints itself as iptables-save and as ``iptables -L`` would, and compiles to a closure that
-looks at packets.  State (counters of -m statistic, token buckets) lives in the closure, so that
+inspects packets.  State (counters of -m statistic, token buckets) lives in the closure, so that
 equal rules are equal records.
 """
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 
 
 class ParameterError(UsageError):
-    """A command line that iptables refuses before it asks the kernel; exit code 2."""
+    """A command line that iptables rejects before it asks the kernel; exit code 2."""
 
 
 class Accept:
-    """Type of the verdict that ends a table's traversal and lets the packet go on."""
+    """Type of the verdict that ends a table's traversal and lets the packet continue."""
 
     __slots__ = ()
 
@@ -41,12 +41,12 @@ ACCEPT_VERDICT = Accept()
 
 Verdict = Accept | Drop
 Predicate = Callable[[Packet, str, str], bool]
-# A target's answer: a verdict, or None to go on with the next rule.
+# A target's result: a verdict, or None to continue with the next rule.
 Action = Callable[[Packet, str, str], Verdict | None]
 
 
 class GivenOption(NamedTuple):
-    """One option as typed: its canonical name, whether ``!`` stood before it, its values."""
+    """One option as typed: its canonical name, whether ``!`` preceded it, its values."""
 
     option: str
     inverted: bool
@@ -92,7 +92,7 @@ class Extension:
     def varied(self, option: str, value: str, scope: RuleScope) -> Self | None:
         """The same record with another value of one option, as ``build`` would make it.
 
-        None if it has to be built anew.  Raises ParameterError.
+        None if it has to be rebuilt.  Raises ParameterError.
         """
         return None
 

@@ -4,7 +4,7 @@ kube-proxy writes a chain for each endpoint of the cluster, and on any one node 
 A ``LazyChain`` costs a few microseconds and about 300 bytes, a tenth of a parsed chain.
 
 Chains of one kind differ only in addresses, names and comments.  The first is parsed immediately
-with all checks, and its ``Shape`` stands for the others.
+with all checks, and its ``Shape`` represents the others.
 
 A lazy Service chain also defers the creation of its endpoint chains.  Until it is read, or all
 chains are listed, only their number is stored, so changing a thousand endpoints takes microseconds.

@@ -3,9 +3,9 @@
 Theory of operation: at each hook the tables are visited by priority.  PREROUTING and OUTPUT: raw,
 connection tracking, mangle, nat (destination); OUTPUT then filter.  FORWARD: mangle, filter.
 INPUT: mangle, filter, nat (source), confirm.  POSTROUTING: mangle, nat (source), confirm.  The nat
-tables see only the first packet of a connection.  A table exists from the first time a tool
-touches it, and connections are tracked from the first rule that needs them, as in Linux.  Tables of
-nftables stand before and after the destination's nat, and translate before iptables' does.
+tables see only the first packet of a connection.  A table exists from the first time a tool touches
+it, and connections are tracked from the first rule that needs them, as in Linux.  nftables tables
+run before and after destination NAT, and translate before iptables does.
 """
 
 from __future__ import annotations
@@ -243,7 +243,7 @@ class Netfilter(PacketFilter):
     def postpone(self, change: Callable[[], None] | None) -> None:
         """Make a change of rules when it first makes a difference.
 
-        That is when a TCP connection begins or when somebody asks for the tables: it must concern
+        That is when a TCP connection begins or when the tables are read: it must concern
         no other packets.  It replaces the one that waits; None leaves none.
         """
         self._waiting = change

@@ -1,4 +1,4 @@
-"""What a command of the netfilter family answers."""
+"""The result of a netfilter command."""
 
 from __future__ import annotations
 

@@ -135,7 +135,7 @@ class Shape(NamedTuple):
 
 
 class LazyChain(NamedTuple):
-    """Stands in for a chain's rules until they are first needed; see ``lazy.py``.
+    """A placeholder for a chain's rules until they are first needed; see ``lazy.py``.
 
     ``references`` counts the jumps to each chain, including those of pending endpoint chains.
     """
@@ -199,7 +199,7 @@ class Chain:
         return len(self._rules) if self.lazy is None else self.lazy.shape.size
 
     def outdate(self, changes: list[Change] | None) -> None:
-        """Note that the rules have changed; None if they were written anew."""
+        """Note that the rules have changed; None if they were rewritten."""
         if self.compiled is not None:
             self.outdated = self.compiled, []
             self.compiled = None

@@ -45,7 +45,7 @@ _DESCENDS: Final = (JUMP, GOTO)
 
 
 class CompiledRule:
-    """A rule ready to run.  ``kind`` says which of the last three fields counts.
+    """A rule ready to run.  ``kind`` selects one of the last three fields.
 
     ``order`` grows along the chain.
     """
@@ -109,7 +109,7 @@ class CompiledChain:
         return self._other
 
     def edit(self, changes: list[Change], compile_rule: Callable[[Rule], CompiledRule]) -> bool:
-        """Make the changes of the chain here, too; False if the chain must be compiled anew."""
+        """Make the changes of the chain here, too; False if the chain must be recompiled."""
         if not self._indexed:
             return False
         self._merged.clear()
@@ -254,7 +254,7 @@ def _compile_rule(rule: Rule, order: float, table: Table, env: RuleEnvironment) 
     elif spec.jump == "DROP":
         entry.kind, entry.verdict = VERDICT, Drop(DropReason.NETFILTER_DROP)
     elif spec.jump == "RETURN":
-        # None ends the walk of this chain: its caller goes on, or the policy decides.
+        # None ends the walk of this chain: its caller continues, or the policy decides.
         entry.kind = VERDICT
     elif spec.jump:
         entry.kind = GOTO if spec.goto else JUMP

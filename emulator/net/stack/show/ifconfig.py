@@ -55,7 +55,7 @@ def render_ifconfig(
     """``ifconfig [-a]``: devices by name, those that are down only with ``everything``.
 
     ifconfig knows one address a device; further ones are left out, as it leaves out those without
-    a label of their own.
+    a separate label.
     """
     return "".join(
         render_ifconfig_one(link, addrs)

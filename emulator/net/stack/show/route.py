@@ -35,7 +35,7 @@ def render_ip_route(
 
 def _line(route: Route, style: Style, hide_dev: bool, hide_proto: bool, show_table: bool) -> str:
     """One route: a line, and one more for each next hop of a multipath route."""
-    # Until 2018 these fields were printed with a blank of their own in front.
+    # Until 2018 these fields were printed with an extra leading space.
     pad = " " if style == "legacy" else ""
     text = "" if route.type is RouteType.UNICAST else f"{route.type} "
     text += _destination(route) + " "

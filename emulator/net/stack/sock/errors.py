@@ -1,4 +1,4 @@
-"""Errors of sockets that tell more than a number."""
+"""Socket errors that carry more than an errno."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds out whether the peer of an idle connection is still there (RFC 9293 section 3.8.4)."""
+"""TCP keepalive: detects a dead peer of an idle connection (RFC 9293 section 3.8.4)."""
 
 from __future__ import annotations
 

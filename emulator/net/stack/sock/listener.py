@@ -41,9 +41,9 @@ class TcpListener:
         return self.accept_queue.pop(0) if self.accept_queue else None
 
     def close(self) -> None:
-        """Stop listening; connections nobody accepted are reset."""
+        """Stop listening; unaccepted connections are reset."""
         self._table.remove_listener(self)
 
     def forget_notify(self) -> None:
-        """Tell nobody any more."""
+        """Stop sending notifications."""
         self.notify = _nothing

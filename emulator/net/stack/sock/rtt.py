@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 RTO_INITIAL_S: Final = 1.0  # RFC 6298 (2.1), TCP_TIMEOUT_INIT
-RTO_MIN_S: Final = 0.2  # TCP_RTO_MIN; RFC 6298 says 1 s, no stack waits that long
+RTO_MIN_S: Final = 0.2  # TCP_RTO_MIN; RFC 6298 specifies 1 s, no stack waits that long
 RTO_MAX_S: Final = 120.0  # TCP_RTO_MAX
 _GRANULARITY_S: Final = 0.001
 

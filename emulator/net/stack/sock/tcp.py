@@ -2,9 +2,9 @@
 
 Theory of operation.  ``receive_segment`` follows RFC 9293 section 3.10.7 step by step: sequence
 check, RST, SYN, ACK, text, FIN.  It never sends: it sets flags (an ACK is owed, a SYN is due, data
-waits), and ``segments_to_send`` makes the segments, so a burst of input costs one answer and output
-never runs inside input.  Sequence numbers are unwrapped into Python integers on entry and cut to 32
-bits on exit.
+waits), and ``segments_to_send`` builds the segments, so a burst of input costs one reply and output
+never runs inside input.  Sequence numbers are unwrapped into Python integers on entry and reduced
+to 32 bits on exit.
 
 Further: RFC 5961 (challenge ACKs), RFC 7323 (window scale), RFC 2018/6675 (SACK), RFC 5681/6582
 (congestion), RFC 6298 (retransmission timer), RFC 1191 (PMTU), RFC 5927 (ICMP).  Not supported:
@@ -224,7 +224,7 @@ class TcpConnection:
         return self.rcv.eof and not self.rcv.queued
 
     def shutdown(self) -> None:
-        """Send FIN after what is queued; receiving goes on (half-close).
+        """Send FIN after what is queued; receiving continues (half-close).
 
         In SYN_RECEIVED it is queued until the connection is established.
         """
@@ -263,7 +263,7 @@ class TcpConnection:
                 self.schedule(self)
 
     def abort(self, error: int = 0) -> None:
-        """End at once, with a RST if the peer knows the connection (RFC 9293 section 3.10.5)."""
+        """Abort, with a RST if the peer knows the connection (RFC 9293 section 3.10.5)."""
         if self.state is State.CLOSED:
             return
         if self.state not in (State.SYN_SENT, State.TIME_WAIT):

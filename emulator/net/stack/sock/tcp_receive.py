@@ -39,8 +39,8 @@ class Receiver:
     def __init__(self, start: int, mss: int) -> None:
         """``start`` is the sequence number of the first payload byte (IRS + 1)."""
         self.next = start
-        self.acked = start  # RCV.NXT as the peer was last told
-        self.advertised = start  # the right edge of the window as the peer was last told
+        self.acked = start  # RCV.NXT as last sent to the peer
+        self.advertised = start  # the right edge of the window as last sent to the peer
         self.limit = RECEIVE_BUFFER
         self.mss = mss
         self.scale = 0
@@ -84,7 +84,7 @@ class Receiver:
                 in_order = False
                 self._take_out_of_order(seq, end, payload)
         elif payload:
-            in_order = False  # a duplicate: the peer needs an ACK at once
+            in_order = False  # a duplicate: the peer needs an ACK immediately
         if self.fin_at == self.next and not self.eof:
             self.eof = True
             self.next += 1

@@ -1,4 +1,4 @@
-"""The sending half of a TCP connection: what may go out now, and what was lost.
+"""The sending half of a TCP connection: transmission and loss recovery.
 
 Theory of operation.  ``buffer`` holds everything from the first unacknowledged byte on.  Three
 positions advance through it: ``una`` (acknowledged), ``nxt`` (sent once), ``end`` (written by the
@@ -168,7 +168,7 @@ class Sender:
     ) -> bool:
         """Take an acceptable acknowledgement (UNA - max window <= ack <= NXT).
 
-        ``window`` is scaled; ``pure`` says the segment carried neither data nor SYN nor FIN.
+        ``window`` is scaled; ``pure`` means that the segment carried neither data nor SYN nor FIN.
         Returns True if it acknowledged something new.
         """
         fresh = 0

@@ -1,7 +1,7 @@
 """The TCP connection state machine (RFC 9293 section 3.3.2, figure 5).
 
 Theory of operation.  A connection has exactly one state; ``TcpConnection._transition`` is its only
-writer and looks the new state up here.  A pair that is not in the table is a bug of ours, never
+writer and looks the new state up here.  A pair that is not in the table is an internal bug, never
 something a peer can cause: ``receive_segment`` checks a segment against the state first and only
 then turns it into one of these inputs.
 """

@@ -48,7 +48,7 @@ def validate_selectors(section: Object, field: str) -> list[FieldError]:
 
 
 def _lonely(rule: Object, key: str, what: str, field: str) -> list[FieldError]:
-    """A ``*`` stands alone."""
+    """A ``*`` must be the only element."""
     values = items(rule, key)
     if not values:
         return [fe.required(f"{field}.{key}")]

@@ -23,7 +23,7 @@ _EMBEDDED: Final = "x-kubernetes-embedded-resource"
 _INT_OR_STRING: Final = "x-kubernetes-int-or-string"
 _TYPES: Final = ("array", "boolean", "integer", "number", "object", "string")
 _LOGIC: Final = ("allOf", "anyOf", "oneOf")
-# What only the structure may have, not the logic beside it.
+# What only the structure may have, not the logic around it.
 _STRUCTURE: Final = (
     ("type", "must be empty to be structural"),
     ("additionalProperties", "must be undefined to be structural"),
@@ -139,7 +139,7 @@ def _check_list_type(schema: Object, path: str) -> list[FieldError]:
 
 
 def _check_map_keys(item: Object, keys: list[Any], path: str) -> list[FieldError]:
-    """Every item has what tells it from the others."""
+    """Every item has its key fields."""
     known, out = item.get("properties") or {}, []
     for key in keys:
         if key not in known:

@@ -1,4 +1,4 @@
-"""What a definition says beside its schemas: names, columns, subresources, conversion.
+"""The parts of a definition other than schemas: names, columns, subresources, conversion.
 
 Source: k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go.
 """

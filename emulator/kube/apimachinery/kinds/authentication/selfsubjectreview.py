@@ -1,4 +1,4 @@
-"""SelfSubjectReview: Who am I?"""
+"""SelfSubjectReview: returns the caller's identity."""
 
 from __future__ import annotations
 

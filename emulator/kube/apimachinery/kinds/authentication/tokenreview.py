@@ -1,4 +1,4 @@
-"""TokenReview: Whose token is this?"""
+"""TokenReview: authenticates a token."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def _review(_: Object, __: User) -> Object:
-    """The API server has the tokens: it puts an answer of its own in this place."""
+    """The API server has the tokens: it replaces this with the real result."""
     return {"user": {}, "error": "there are no tokens"}
 
 

@@ -1,4 +1,4 @@
-"""LocalSubjectAccessReview: May she do this in this namespace?"""
+"""LocalSubjectAccessReview: checks a subject's access in one namespace."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What reviews of access share: they are answered, not stored."""
+"""Code shared by access reviews, which are evaluated but not stored."""
 
 from __future__ import annotations
 

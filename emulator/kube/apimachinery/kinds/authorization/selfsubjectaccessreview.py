@@ -1,4 +1,4 @@
-"""SelfSubjectAccessReview: May I do this?"""
+"""SelfSubjectAccessReview: checks the caller's access."""
 
 from __future__ import annotations
 

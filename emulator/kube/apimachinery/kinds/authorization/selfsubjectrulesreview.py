@@ -1,4 +1,4 @@
-"""SelfSubjectRulesReview: What may I do?"""
+"""SelfSubjectRulesReview: lists the caller's permissions."""
 
 from __future__ import annotations
 

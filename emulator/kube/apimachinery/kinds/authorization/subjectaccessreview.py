@@ -1,4 +1,4 @@
-"""SubjectAccessReview: May she do this?"""
+"""SubjectAccessReview: checks a subject's access."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """HorizontalPodAutoscalers as autoscaling/v1 has them (pkg/apis/autoscaling/v1/conversion.go).
 
-That version has fields for the processor only.  Everything else is in annotations, so that nothing
-is lost when a client writes back what it has read.
+That version has fields for CPU only.  Everything else is in annotations, so that nothing is lost
+when a client writes back what it has read.
 """
 
 from __future__ import annotations

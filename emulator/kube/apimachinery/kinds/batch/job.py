@@ -1,4 +1,4 @@
-"""Job: pods that run to their end (pkg/registry/batch/job)."""
+"""Job: pods that run to completion (pkg/registry/batch/job)."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 
 _MAX_INT32: Final = 2**31 - 1
-# What Go prints of these is long, and says little.
+# What Go prints of these is long, and not informative.
 _SHORT: Final = {
     "template": fe.Text("core.PodTemplateSpec{...}"),
     "podFailurePolicy": fe.Text("core.PodFailurePolicy{...}"),

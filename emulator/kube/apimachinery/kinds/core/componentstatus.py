@@ -1,4 +1,4 @@
-"""ComponentStatus: whether the parts of the control plane are healthy, asked at each request."""
+"""ComponentStatus: the health of the control plane's components, checked on each request."""
 
 from __future__ import annotations
 

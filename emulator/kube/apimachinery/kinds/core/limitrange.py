@@ -1,4 +1,4 @@
-"""LimitRange: bounds and defaults of what pods ask for (pkg/registry/core/limitrange)."""
+"""LimitRange: bounds and defaults of pods' resources (pkg/registry/core/limitrange)."""
 
 from __future__ import annotations
 

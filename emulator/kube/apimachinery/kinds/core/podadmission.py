@@ -1,4 +1,4 @@
-"""What the default admission plug-ins refuse or fill in of a pod by looking at other objects.
+"""The default admission plug-ins that validate or complete a pod using other objects.
 
 Source: k8s.io/kubernetes plugin/pkg/admission/{serviceaccount,priority,runtimeclass}.
 """

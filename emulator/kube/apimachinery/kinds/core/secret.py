@@ -1,4 +1,4 @@
-"""Secret: data that pods read and nobody else should (pkg/registry/core/secret)."""
+"""Secret: confidential data for pods (pkg/registry/core/secret)."""
 
 from __future__ import annotations
 

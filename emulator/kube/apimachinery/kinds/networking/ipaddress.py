@@ -32,7 +32,7 @@ def of_service(address: str, service: Object, uid: str, created: str) -> Object:
 
 
 def is_allocated(obj: Object) -> bool:
-    """Whether the API server manages it; others belong to whoever created them."""
+    """Whether the API server manages it; others belong to their creators."""
     return bool(dig(obj, "metadata", "labels", _MANAGED_BY) == _ALLOCATOR)
 
 

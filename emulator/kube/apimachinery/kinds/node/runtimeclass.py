@@ -1,4 +1,4 @@
-"""RuntimeClass (pkg/registry/node/runtimeclass); pods run alike, whatever theirs says."""
+"""RuntimeClass (pkg/registry/node/runtimeclass); it does not affect how pods run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Warnings about pods that are not what their author thinks (pkg/api/pod/warnings.go)."""
+"""Warnings about likely mistakes in a pod's spec (pkg/api/pod/warnings.go)."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _name(obj: Object, use: str) -> Iterator[str]:
 
 
 def _old_label(label: Any) -> str:
-    """What is said of a node's label that has a new name, or ""."""
+    """Return the warning for a renamed node label, or ""."""
     if label not in _OLD_LABELS:
         return ""
     version, new = _OLD_LABELS[label]

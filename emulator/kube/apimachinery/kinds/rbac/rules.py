@@ -1,4 +1,4 @@
-"""What is right in the rules of Roles and ClusterRoles (pkg/apis/rbac/validation/validation.go)."""
+"""Validation of the rules of Roles and ClusterRoles (pkg/apis/rbac/validation/validation.go)."""
 
 from __future__ import annotations
 

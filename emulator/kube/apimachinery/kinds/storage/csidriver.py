@@ -1,4 +1,4 @@
-"""CSIDriver (pkg/registry/storage/csidriver); stored for whoever reads it."""
+"""CSIDriver (pkg/registry/storage/csidriver); only stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""CSINode (pkg/registry/storage/csinode); stored for whoever reads it."""
+"""CSINode (pkg/registry/storage/csinode); only stored."""
 
 from __future__ import annotations
 

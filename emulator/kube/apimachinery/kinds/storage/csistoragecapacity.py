@@ -1,4 +1,4 @@
-"""CSIStorageCapacity (pkg/registry/storage/csistoragecapacity); stored for whoever reads it."""
+"""CSIStorageCapacity (pkg/registry/storage/csistoragecapacity); only stored."""
 
 from __future__ import annotations
 

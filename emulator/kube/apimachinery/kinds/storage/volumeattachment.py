@@ -1,4 +1,4 @@
-"""VolumeAttachment (pkg/registry/storage/volumeattachment); stored for whoever reads it."""
+"""VolumeAttachment (pkg/registry/storage/volumeattachment); only stored."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TCP as a connection tracker in the middle sees it.
+"""The TCP state machine of connection tracking.
 
 Theory of operation: the tracker guesses the state of the two ends from the flags of the segments
 that pass.  ``TRANSITIONS[reply][kind]`` gives, for each state a connection can be in, the state
@@ -7,7 +7,7 @@ that the segment is let through and changes nothing, ``INVALID`` that it belongs
 States, table and timeouts are those of net/netfilter/nf_conntrack_proto_tcp.c.
 
 Sequence numbers are not checked against the windows, as with nf_conntrack_tcp_be_liberal=1:
-nobody forges segments inside an emulator, and segments may bypass this table by the flow cache.
+segments are not forged inside an emulator, and the flow cache may bypass this table.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class TcpState(enum.IntEnum):
 
 
 class Segment(enum.IntEnum):
-    """What the flags of a segment say, RST first, then SYN, FIN, ACK."""
+    """Classify a segment by its flags: RST first, then SYN, FIN, ACK."""
 
     SYN = 0
     SYNACK = 1

@@ -1,4 +1,4 @@
-"""Read one iptables command: from a command line or from a line of a rule file."""
+"""Parses one iptables command, from a command line or a line of a rule file."""
 
 from __future__ import annotations
 

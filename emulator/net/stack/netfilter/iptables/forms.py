@@ -1,8 +1,8 @@
-"""Rules that differ from a parsed one only in addresses, names and numbers.
+"""A fast parser for rules that differ from a parsed one only in addresses, names and numbers.
 
-The thousands of rules of an agent have a few dozen forms.  Of a rule whose form is known only the
-values are read, by the same functions as those of any other rule, which takes a tenth of the time.
-A rule that is not exactly of the form, or has a value that is refused, is parsed word by word.
+An agent's thousands of rules have a few dozen forms.  For a known form only the values are parsed,
+by the usual functions, which takes a tenth of the time.  A rule that does not match the form
+exactly, or has an invalid value, goes to the full parser.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.extension import Extension, RuleScope
     from podwire.emulator.net.stack.netfilter.iptables.command import CommandParser, Loaded
 
-# Forms that are kept, a few KiB each; then it starts anew.  kube-proxy has some 20, Calico 60.
+# Forms that are kept, a few KiB each; then it is cleared.  kube-proxy has some 20, Calico 60.
 MAX_FORMS: Final = 128
 
 # An option with a value that decides nothing about the words after it.  Names of targets have no
@@ -86,7 +86,7 @@ class RuleForm(NamedTuple):
     target: _Varying | None
 
     def fill(self, values: Sequence[str]) -> RuleSpec | None:
-        """The rule with these values; None if one is refused, or is not a single one."""
+        """The rule with these values; None if one is rejected, or is not a single one."""
         fields: list[Any] = [*self.spec]
         try:
             for field, slot, inverted in self.networks:

@@ -1,4 +1,4 @@
-"""Words and numbers of iptables command lines and rule files."""
+"""Tokenizes iptables command lines and rule files, and parses their numbers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What iptables -L, iptables -S and iptables-save print."""
+"""The output of iptables -L, iptables -S and iptables-save."""
 
 from __future__ import annotations
 

@@ -1,7 +1,6 @@
-"""Load a rule file, one table at a time, each all or nothing.
+"""Loads a rule file; each table is applied atomically.
 
-Agents that write whole chains again write mostly the same rules, so the last parsed lines are kept
-by their text.
+Agents that rewrite entire chains mostly repeat their rules, so recently parsed lines are cached.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
     from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 
-# Parsed lines that are kept, some 150 KiB; then it starts anew.
+# Parsed lines that are kept, some 150 KiB; then the cache is cleared.
 MAX_CACHED_RULES: Final = 128
 # Lines between two pauses: about 10 ms if they are new, and 2 ms if not.
 LINES_PER_STEP: Final = 100
@@ -46,7 +45,7 @@ _PLAIN_COUNTER_OPTION: Final = re.compile(r"(?:^|\s)(?:-c|--set-counters)\b")
 
 
 class RestoreError(UsageError):
-    """A rule file that was refused; tables committed before it stay.
+    """A rule file that was rejected; tables committed before it stay.
 
     ``line`` counts from 1, ``cause`` is the error itself, ``bare`` means that iptables-restore
     prints no line number.
@@ -82,7 +81,7 @@ def restore(
 def restore_in_steps(netfilter: Netfilter, text: str) -> Iterator[None]:
     """Do ``restore`` with ``noflush`` and ``counters``, pausing after every LINES_PER_STEP lines.
 
-    Others may change the same tables meanwhile.  It is for the program that created lazy chains.
+    Others may change the same tables concurrently.  It is for the program that created lazy chains.
     """
     return _steps(_Reader(netfilter, noflush=True, counters=True, owner=True), text)
 
@@ -173,7 +172,7 @@ class _Reader:
             raise RestoreError(line, EditError(f"COMMIT expected at line {line}"), 1, bare=True)
 
     def blame(self, error: TransactionError) -> int:
-        """Return the line whose rule the kernel refused."""
+        """Return the line whose rule the kernel rejected."""
         chain = str(error).rpartition(" ")[2]
         return self._lines.get(chain, self.line_number)
 

@@ -1,1 +1,1 @@
-"""The matches of iptables rules, a file for each family."""
+"""The matches of iptables rules, one module per family."""

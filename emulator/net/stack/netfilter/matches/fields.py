@@ -28,7 +28,7 @@ MAX_COMMENT: Final = 255  # XT_MAX_COMMENT_LEN less the final zero
 
 @dataclass(frozen=True, slots=True)
 class CommentMatch(Match):
-    """-m comment: matches everything and says why the rule is there."""
+    """-m comment: matches everything and explains why the rule is there."""
 
     name: ClassVar[str] = "comment"
     options: ClassVar = {"--comment": 1}
@@ -162,7 +162,7 @@ class PhysdevMatch(Match):
 
 
 def device_matches(dev: str, pattern: str) -> bool:
-    """True if a device has the name; ``eth+`` stands for every name that starts with eth."""
+    """True if a device has the name; ``eth+`` represents every name that starts with eth."""
     if pattern.endswith("+"):
         return dev.startswith(pattern[:-1])
     return dev == pattern

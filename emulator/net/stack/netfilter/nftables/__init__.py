@@ -1,5 +1,5 @@
 """nftables, as far as kube-proxy uses it: a table's chains, sets and verdict maps.
 
-``statements`` are what rules are made of, ``tables`` hold them, ``ruleset`` takes packets through
-the base chains, and ``command`` is the program ``nft``.
+``statements`` defines the parts of rules, ``tables`` stores them, ``ruleset`` evaluates the base
+chains, and ``command`` implements ``nft``.
 """

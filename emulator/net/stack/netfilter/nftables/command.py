@@ -1,6 +1,6 @@
 """The program ``nft``: it lists tables, and deletes or flushes them.
 
-Tables are made by the programs of a node; to add rules, ``iptables`` is there.
+Only a node's programs create tables; users add rules with ``iptables``.
 """
 
 from __future__ import annotations

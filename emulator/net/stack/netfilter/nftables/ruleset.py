@@ -1,7 +1,7 @@
-"""Takes packets through the base chains of nftables' tables.
+"""Evaluates the base chains of nftables tables for a packet.
 
-A hook has three places for them: before destinations are translated, that translation itself or
-that of sources, and after it; iptables' tables stand between.
+A hook has three positions for them: before destination NAT, at destination or source NAT, and after
+it.  The iptables tables run in between.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class Ruleset:
         self._find_bases()
 
     def change(self, table: Table, change: TableChange) -> None:
-        """Change a table, all at once."""
+        """Change a table atomically."""
         change.apply(table)
         if any(chain is None or chain.base for chain in change.chains.values()):
             self._find_bases()

@@ -1,7 +1,7 @@
-"""The statements of nftables' rules: each prints itself as ``nft list`` does, and sees packets.
+"""nftables statements: each prints itself as ``nft list`` does, and evaluates packets.
 
-A rule is a row of statements.  One that does not match ends its rule, a verdict ends the chain, and
-after all others the next statement follows.  There are those that kube-proxy's rules are made of.
+A rule is a sequence of statements.  A mismatch terminates the rule and a verdict the chain;
+otherwise evaluation continues.  Only the statements that kube-proxy uses are implemented.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", SCTP: "sctp"}
 
 
 class Control(enum.Enum):
-    """What a statement says other than a verdict on the packet."""
+    """A statement's result other than a verdict on the packet."""
 
     MISMATCH = enum.auto()
     RETURN = enum.auto()
 
 
 class Go(NamedTuple):
-    """Go on in another chain; ``jump`` comes back to the next rule, ``goto`` to the caller's."""
+    """Continue in another chain; ``jump`` comes back to the next rule, ``goto`` to the caller's."""
 
     chain: str
     returns: bool = False
@@ -152,7 +152,7 @@ class RememberSource(NamedTuple):
 
 
 class LocalAddress(NamedTuple):
-    """``fib``: the source or destination is an address of this machine."""
+    """``fib``: the source or destination is an address of this namespace."""
 
     field: str
 

@@ -119,7 +119,7 @@ class Table:
 
 @dataclass(slots=True)
 class TableChange:
-    """Parts to put into a table or, with None, to delete; all take effect at once."""
+    """Parts to put into a table or, with None, to delete; all take effect atomically."""
 
     chains: dict[str, Chain | None] = field(default_factory=dict)
     sets: dict[str, AddressSet | None] = field(default_factory=dict)

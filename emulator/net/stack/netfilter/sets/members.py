@@ -1,4 +1,4 @@
-"""What a set holds: members as tuples of numbers, and their text.
+"""The members of an IP set, as tuples of numbers and as text.
 
 A dimension is an address (one number), a network (network, length) or a port (protocol, port; in a
 bitmap the port alone).

@@ -1,6 +1,6 @@
 """IP sets: named sets of addresses, networks and ports that rules match.
 
-Source: net/netfilter/ipset (ip_set_core.c, ip_set_hash_*.c, ip_set_bitmap_port.c).  Texts of errors
+Source: net/netfilter/ipset (ip_set_core.c, ip_set_hash_*.c, ip_set_bitmap_port.c).  Error messages
 are those of ipset 7.17.  Members are kept in the order they were added, which is how they are
 listed; the real order is that of a hash with a random seed.
 """
@@ -173,7 +173,7 @@ class IpSet:
         return False
 
     def matches(self, packet: Packet, sources: tuple[bool, ...]) -> bool:
-        """``-m set``: ``sources`` tells for each dimension whether to match the source."""
+        """``-m set``: ``sources`` specifies for each dimension whether to match the source."""
         dimensions = self.dimensions
         if len(sources) < len(dimensions):
             return False
@@ -328,7 +328,7 @@ class IpSets:
                     raise UsageError(PRESENT)
                 found.put(member, nomatch)
         finally:
-            # Members added before the refused one stay.
+            # Members added before the rejected one stay.
             self._changed()
 
     def delete(self, name: str, text: str, *, exist: bool = False) -> None:

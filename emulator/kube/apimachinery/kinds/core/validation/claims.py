@@ -1,4 +1,4 @@
-"""Validation of what claims ask for (pkg/apis/core/validation/validation.go)."""
+"""Validation of claim specs (pkg/apis/core/validation/validation.go)."""
 
 from __future__ import annotations
 

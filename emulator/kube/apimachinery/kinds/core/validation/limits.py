@@ -80,7 +80,7 @@ def _compare(given: dict[str, str], name: str, where: str) -> list[FieldError]:
     for low, high, blamed, words in _ORDER:
         if low in value and high in value and value[low] > value[high]:
             text = words.format(given[low], given[high])
-            # Beside a default limit, upstream shows the amount that it collides with.
+            # Next to a default limit, upstream shows the amount that it collides with.
             shown = next(key for key in (low, high) if (key == blamed) != (blamed == "default"))
             out.append(fe.invalid(f"{where}.{blamed}[{name}]", given[shown], text))
     ratio, at = value.get(_RATIO), f"{where}.{_RATIO}[{name}]"

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 RECLAIM_POLICIES: Final = ("Delete", "Recycle", "Retain")
-# Everything else in a volume's spec says what it is.
+# Everything else in a volume's spec is its source.
 _NO_SOURCES: Final = (
     "accessModes", "capacity", "claimRef", "mountOptions", "nodeAffinity",
     "persistentVolumeReclaimPolicy", "storageClassName", "volumeAttributesClassName", "volumeMode",
