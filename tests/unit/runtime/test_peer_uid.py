@@ -21,7 +21,7 @@ from podwire.emulator.host.sockets.core.peer_uid import (
     authorize_connection,
     authorize_sender,
 )
-from podwire.emulator.host.sockets.core.rejection import MAX_REQUEST, Refusal
+from podwire.emulator.host.sockets.core.rejection import MAX_REQUEST, Rejection
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.host.sockets.own_servers import OwnServers
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck, endpoint
@@ -111,7 +111,7 @@ def test_a_user_who_tries_again_and_again_is_logged_once_a_minute() -> None:
 
 
 def test_http_gets_a_403_with_the_reason() -> None:
-    refusal = Refusal("closed to bob")
+    refusal = Rejection("closed to bob")
     assert refusal.receive(b"GET /health HT") == b""
     answer = refusal.receive(b"TP/1.1\r\nHost: x\r\n\r\n")
     assert answer.startswith(b"HTTP/1.1 403 Forbidden\r\n")
@@ -128,7 +128,7 @@ def test_each_call_of_grpc_gets_the_reason_however_its_bytes_arrive() -> None:
         + frames.frame(frames.HEADERS, frames.END_HEADERS, 3, b"anything")
     )
     for size in (1, 10, len(request)):
-        refusal = Refusal("closed to bob: 100%")
+        refusal = Rejection("closed to bob: 100%")
         pieces = [request[at : at + size] for at in range(0, len(request), size)]
         answer = b"".join(map(refusal.receive, pieces))
         found = []
@@ -146,10 +146,10 @@ def test_each_call_of_grpc_gets_the_reason_however_its_bytes_arrive() -> None:
 
 
 def test_bgp_and_serf_get_the_errors_of_their_protocols() -> None:
-    cease = Refusal("closed").receive(b"\xff" * 16 + b"\x00\x1d\x01")
+    cease = Rejection("closed").receive(b"\xff" * 16 + b"\x00\x1d\x01")
     assert cease == b"\xff" * 16 + b"\x00\x15\x03\x06\x05"
     handshake = msgpack.packb({"Command": "handshake", "Seq": 5}) + msgpack.packb({"Version": 1})
-    refusal = Refusal("closed")
+    refusal = Rejection("closed")
     answers = [refusal.receive(handshake[at : at + 1]) for at in range(len(handshake))]
     assert msgpack.unpackb(b"".join(answers)) == {"Seq": 5, "Error": "closed"}
 
@@ -158,7 +158,7 @@ def test_bgp_and_serf_get_the_errors_of_their_protocols() -> None:
     "data", [b"\x00", b"\x82\xa1x\x01\xa1y\x02", b"GET " + b"x" * MAX_REQUEST, b"\x82\xc1"]
 )
 def test_others_are_told_nothing(data: bytes) -> None:
-    refusal = Refusal("closed")
+    refusal = Rejection("closed")
     assert refusal.receive(data) == b""
     assert refusal.is_done
     assert refusal.receive(b"GET / HTTP/1.1\r\n\r\n") == b""
