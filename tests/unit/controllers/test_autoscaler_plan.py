@@ -121,7 +121,7 @@ class World:
             for name in names
         ]
         scale = {"spec": {"replicas": self.replicas}, "status": {"replicas": self.replicas}}
-        step = self.autoscaler.look(self.hpa, scale, [*map(pod, names)], metrics, self.now)
+        step = self.autoscaler.evaluate(self.hpa, scale, [*map(pod, names)], metrics, self.now)
         self.hpa["status"] = step.status
         self.reasons += [event.reason for event in step.events]
         if step.replicas is not None:

@@ -93,7 +93,7 @@ def test_a_kubelet_is_approved_that_asks_for_itself() -> None:
 
 def test_old_requests_go() -> None:
     assert core.deleted_at(request()) == NOW + core.PENDING_S
-    assert core.deleted_at(decided(request(), "Denied", NOW + 5)) == NOW + 5 + core.ANSWERED_S
+    assert core.deleted_at(decided(request(), "Denied", NOW + 5)) == NOW + 5 + core.DECIDED_S
     assert core.deleted_at(decided(request(), "Approved", NOW + 5)) == NOW + core.PENDING_S
 
 
