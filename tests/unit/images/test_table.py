@@ -3,26 +3,26 @@
 from __future__ import annotations
 
 from importlib import import_module
+from pathlib import Path
 from typing import TYPE_CHECKING
 
+import podwire
 from podwire.emulator.userland import images
 from podwire.emulator.userland.images import table
 from podwire.emulator.userland.images.table import IMAGES, default_registry
-from tests.support.examples import example_of
 from tests.support.kubelet_world import node
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     import pytest
 
     from podwire.emulator.userland.workloads.image import Image
 
 
-async def test_the_example_of_the_table_runs_in_a_pod(
+async def test_the_example_of_the_manual_runs_in_a_pod(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    (tmp_path / "fortune.py").write_text(example_of(table.__doc__))
+    manual = (Path(podwire.__file__).parents[1] / "docs/images.md").read_text()
+    (tmp_path / "fortune.py").write_text(manual.split("```python\n")[1].partition("```")[0])
     monkeypatch.setattr(images, "__path__", [*images.__path__, str(tmp_path)])
     monkeypatch.setattr(table, "IMAGES", (*IMAGES, "fortune"))
     async with node(tmp_path) as world:
