@@ -7,7 +7,7 @@ import pytest
 from podwire.emulator.kube.apimachinery.proxiedlinks import Behind
 
 POD = "/api/v1/namespaces/default/pods/web/proxy"
-BEHIND = Behind(path=POD, target="10.244.1.2:80", asked="127.0.0.1:6443")
+BEHIND = Behind(path=POD, target="10.244.1.2:80", request_host="127.0.0.1:6443")
 
 
 @pytest.mark.parametrize(
