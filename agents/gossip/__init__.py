@@ -1,1 +1,1 @@
-"""Gossip: membership as memberlist and serf speak it, and routes to pods that travel in it."""
+"""Gossip network: memberlist and serf membership, with pod routes advertised in member tags."""

@@ -1,7 +1,7 @@
 """Runs a member on a node: one UDP socket, one TCP server and one timer.
 
-Members tell each other real addresses, so that programs outside the emulated network, such as a
-serf agent on the host, can join.  ``Directory`` translates those of nodes to emulated ones; other
+Members advertise real addresses, so that programs outside the emulated network, such as a serf
+agent on the host, can join.  ``Directory`` translates those of nodes to emulated ones; other
 members are reached through ``HostSockets``.
 """
 

@@ -32,13 +32,13 @@ class HostSockets:
     def reaches(self, ip: int) -> bool:
         """True for loopback addresses if the node has one itself, else for all others.
 
-        A member tells its address itself.  So it cannot make a node send elsewhere than to where
+        A member advertises its own address.  So it cannot make a node send elsewhere than to where
         the cluster's own sockets are.
         """
         return (ip in LOOPBACK) == self._is_on_loopback
 
     def send(self, data: bytes, ip: int, port: int) -> None:
-        """Send a datagram; it may be lost.  Answers come to the port that members are told."""
+        """Send a datagram; it may be lost.  Responses arrive at the advertised port."""
         if self._socket is None:
             self._socket = self._guard.udp_socket()
             self._held = HeldPorts.hold_for(self._socket, self._host)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 # A generated key has so many octets, as those of ``serf keygen``.
 KEY_SIZES: Final = (16, 24, 32)
-# A mended link is found at the next probe.
+# A restored link is found at the next probe.
 STRAIGHT_S: Final = 15.0
 
 
@@ -111,7 +111,7 @@ class Gossip(Network):
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:
-        """Show the members and the routes that follow from what they say."""
+        """Show the members and the routes that follow from their tags."""
         first = cluster["nodes"][0]
         demo.step("The members that this node knows, each with the subnet it chose")
         out = demo.on_node(first, "serf", "members", print_output=True)

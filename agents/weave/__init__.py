@@ -1,1 +1,1 @@
-"""Weave: a mesh whose peers find routes by gossip and share out addresses without a master."""
+"""Weave: a mesh whose peers learn routes by gossip and allocate addresses without a leader."""

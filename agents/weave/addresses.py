@@ -1,4 +1,4 @@
-"""Requests for addresses as coroutines, which end when there is an answer."""
+"""Coroutines that request addresses from the allocator and wait for the result."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from podwire.agents.weave.core.ipam.allocator import Allocator
-    from podwire.agents.weave.core.ipam.requests import Answer, Request
+    from podwire.agents.weave.core.ipam.requests import Request, ResultCallback
     from podwire.agents.weave.core.ipam.storage import Address
     from podwire.emulator.net.addr import Prefix
 
@@ -43,23 +43,23 @@ class Addresses:
 
     async def allocate(self, ident: str, subnet: Prefix) -> Address:
         """Return the address of ``ident`` in a subnet; raises AddressError."""
-        await self._answer(lambda answer: self.allocator.allocate(ident, subnet, answer))
+        await self._wait_for(lambda done: self.allocator.allocate(ident, subnet, done))
         return self.allocator.lookup(ident, subnet)[0]
 
     async def claim(self, ident: str, address: Address, *, later: bool = False) -> None:
         """Give ``ident`` this address; raises AddressError."""
-        await self._answer(lambda answer: self.allocator.claim(ident, address, answer, later=later))
+        await self._wait_for(lambda done: self.allocator.claim(ident, address, done, later=later))
 
     async def prime(self) -> None:
         """Wait for the ring."""
-        await self._answer(self.allocator.prime)
+        await self._wait_for(self.allocator.prime)
 
-    async def _answer(self, begin: Callable[[Answer], Request]) -> None:
+    async def _wait_for(self, begin: Callable[[ResultCallback], Request]) -> None:
         if self._is_removed:
             raise AddressError("this node is being removed from the cluster")
         future = asyncio.get_running_loop().create_future()
 
-        def answer(error: AddressError | None) -> None:
+        def done(error: AddressError | None) -> None:
             if future.done():
                 return
             if error is None:
@@ -67,7 +67,7 @@ class Addresses:
             else:
                 future.set_exception(error)
 
-        request = begin(answer)
+        request = begin(done)
         self._update()
         try:
             await future
@@ -92,7 +92,7 @@ class Addresses:
         return count
 
     def leave(self, *, for_good: bool = False) -> None:
-        """See ``Allocator.leave``; after one ``for_good`` nobody gets an address here."""
+        """See ``Allocator.leave``; after one ``for_good`` no address is allocated here."""
         self._is_removed |= for_good
         self.allocator.leave()
         self._update()

@@ -182,7 +182,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
             self.update()
 
     def accepted(self, socket: _Socket, address: tuple[str, int]) -> None:
-        """Somebody has connected; the connection begins when its turn comes."""
+        """Queue an inbound connection until the rate limit admits it."""
 
         def begin() -> None:
             if not socket.is_lost:

@@ -48,7 +48,7 @@ def make_app(router: Router, addresses: Addresses, *, clients: Collection[str]) 
     """Return the API; only the addresses of ``clients`` may use it."""
 
     @web.middleware
-    async def answer_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+    async def handle_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         if request.remote not in clients:
             raise web.HTTPForbidden(text=f"access denied for {request.remote}\n")
         try:
@@ -56,7 +56,7 @@ def make_app(router: Router, addresses: Addresses, *, clients: Collection[str]) 
         except (AddressError, MeshError, UsageError) as error:
             raise web.HTTPBadRequest(text=f"{error}\n") from None
 
-    app = web.Application(middlewares=[answer_errors])
+    app = web.Application(middlewares=[handle_errors])
     api = _Api(router, addresses)
     app.add_routes(
         [

@@ -33,7 +33,7 @@ CONNECTION_BYTES: Final = 875
 class Weave(Network):
     """A mesh that shares out addresses without a master.
 
-    ``joining`` says whether the nodes make the first ring of addresses together, or join one after
+    ``joining`` sets whether nodes create the first ring of addresses together, or join one after
     another in the order of the cluster file.  ``seed`` decides whom a node asks for addresses; None
     for a random choice.
     """

@@ -1,8 +1,8 @@
 """Real and emulated addresses of nodes.
 
-Peers tell each other real addresses, so that programs outside the emulated network can join.
-People see and enter the emulated ones, and nodes use them among themselves, so that their traffic
-meets the node's routes, firewall and cables.
+Peers advertise real addresses, so that programs outside the emulated network can join.  Users see
+and enter the emulated ones, and nodes use them among themselves, so that their traffic is subject
+to the node's routes, firewall and link impairments.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ class NodeAddresses:
     def can_connect(self, address: str) -> bool:
         """True for nodes and programs on this host.
 
-        Other peers say where peers are.  They cannot make a node connect to anything else.  A node
+        Peers advertise peers' addresses.  They cannot make a node connect to anything else.  A node
         that is not known yet has just joined, and connects itself.
         """
         ip = address.partition(":")[0]

@@ -1,7 +1,7 @@
 """Takes over the addresses of peers whose Node was deleted, as upstream's kube-utils does.
 
-Only a peer that is out of reach is asked for at the API server: while all are there, nobody needs
-it, and a Node that was deleted by mistake keeps its addresses as long as its machine runs.
+The API server is queried only about unreachable peers: while all are reachable it is not needed,
+and a Node that was deleted by mistake keeps its addresses as long as its machine runs.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ if TYPE_CHECKING:
 SPREAD_S: Final = 5.0
 # A node that joins later is in the list before it owns addresses, unless the API server is so slow.
 LIST_WITHIN_S: Final = 5.0
-# How often somebody asks for the Node of a peer that is out of reach: each peer does it as much
+# How often the Node of an unreachable peer is queried: each peer does it as much
 # more rarely as there are peers.
-ASK_EVERY_S: Final = 1.0
+POLL_S: Final = 1.0
 RETRY_S: Final = 5.0
 # The pause after another node has changed the list at the same time.
 CONFLICT_S: Final = 0.5
 
 
 class Takeover:
-    """What one peer does; ``is_reached`` says whether the mesh has a way to a peer.
+    """What one peer does; ``is_reached`` reports whether the mesh has a route to a peer.
 
     ``cluster`` has the names of all Nodes that are known from the start, by those of their peers.
     """
@@ -117,7 +117,7 @@ class Takeover:
         self._peer_gone.clear()
         if not self._missing():
             await self._peer_gone.wait()
-        await asyncio.sleep(self._env.rng.random() * 2 * ASK_EVERY_S * self._count_reached())
+        await asyncio.sleep(self._env.rng.random() * 2 * POLL_S * self._count_reached())
         if missing := self._missing():
             nodes = peer_list.nodes_of(_annotations(await self._read()))
             for peer in missing:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.agents.gossip.core.events import MessageRefused
+from podwire.agents.gossip.core.events import MessageRejected
 from podwire.agents.gossip.core.streams import MemberState
 from tests.support.bgp_peers import WAIT_S, find
 from tests.support.gossip_daemons import running_member
@@ -73,4 +73,4 @@ async def test_alertmanager_and_plain_members_see_each_other(tmp_path: Path) -> 
             assert {m.state for m in two.member.members()} == {MemberState.ALIVE}
         # It says goodbye.
         await until(lambda: MemberState.LEFT in {m.state for m in two.member.members()}, "two left")
-        assert not [event for event in one.events if isinstance(event, MessageRefused)]
+        assert not [event for event in one.events if isinstance(event, MessageRejected)]

@@ -13,7 +13,7 @@ import pytest
 
 from podwire.agents.gossip.core.events import (
     MemberChanged,
-    MessageRefused,
+    MessageRejected,
     QueryReceived,
     UserEventReceived,
 )
@@ -77,7 +77,7 @@ async def test_serf_and_a_member_see_each_other(key: bytes | None, tmp_path: Pat
             await until(lambda: here.daemon.heard >= before + 8, "more pings and answers")
             states = {e.member.state for e in here.events if isinstance(e, MemberChanged)}
             assert states == {MemberState.ALIVE}
-            assert not [event for event in here.events if isinstance(event, MessageRefused)]
+            assert not [event for event in here.events if isinstance(event, MessageRejected)]
 
             # serf's own part: events, queries, coordinates, keys, goodbyes.
             output = await asyncio.to_thread(serf.run, "event", "deploy", "v2")
@@ -106,7 +106,7 @@ async def test_serf_and_a_member_see_each_other(key: bytes | None, tmp_path: Pat
             if key is None:
                 await compare_clients(serf, ours, here.events)
 
-            here.do("say_goodbye", [member.member("real")], now=asyncio.get_running_loop().time())
+            here.do("leave_now", [member.member("real")], now=asyncio.get_running_loop().time())
         await in_serf(serf, lambda rows: rows["podwire"][1] == "left", "we have left")
 
 

@@ -15,10 +15,10 @@ from podwire.agents.gossip.core.messages import (
     Ack,
     Alive,
     Dead,
+    ErrorResponse,
     IndirectPing,
     Nack,
     Ping,
-    Refusal,
     Suspect,
     User,
     emit_message,
@@ -46,7 +46,7 @@ IN_PACKETS = st.one_of(
     st.builds(Alive, U32, NAMES, U32, U16, META, VERSIONS),
     st.builds(Dead, U32, NAMES, NAMES),
     st.builds(User, st.binary(max_size=300)),
-    st.builds(Refusal, NAMES),
+    st.builds(ErrorResponse, NAMES),
 )
 MEMBERS = st.builds(
     MemberRecord, NAMES, U32, U16, META, U32, st.sampled_from(MemberState), VERSIONS
@@ -59,7 +59,7 @@ IN_STREAMS = st.one_of(
     st.builds(User, st.binary(max_size=2000)),
     st.builds(Ping, U32, NAMES, U32, U16, NAMES),
     st.builds(Ack, U32, st.binary(max_size=200)),
-    st.builds(Refusal, NAMES),
+    st.builds(ErrorResponse, NAMES),
 )
 KEYS = st.sampled_from([None, KeyRing([b"k" * 16], random.Random(0).randbytes)])
 LABELS = st.binary(max_size=20)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from podwire.agents.gossip.core.events import (
     MemberChanged,
-    MessageRefused,
+    MessageRejected,
     NameTaken,
     PathChanged,
     Refuted,
@@ -355,14 +355,14 @@ def test_what_is_no_message_is_told_and_changes_nothing() -> None:
     member = world.hosts[0].member
     before = member.members()
     member.receive_datagram(b"\x04\x91", 0x0A0000FF, 5, now=world.now)
-    assert isinstance(event := member.next_event(), MessageRefused)
+    assert isinstance(event := member.next_event(), MessageRejected)
     assert (event.ip, event.port) == (0x0A0000FF, 5)
     exchange = member.accept_stream(0x0A0000FF, 5)
     exchange.receive_data(b"\x06\x81\xa5Nodes\x05", now=world.now)
     assert not exchange.is_done
     exchange.receive_data(b"", now=world.now)
     assert exchange.is_done
-    assert isinstance(event := member.next_event(), MessageRefused)
+    assert isinstance(event := member.next_event(), MessageRejected)
     assert "closed in the middle" in event.reason
     # Nobody could refute what is said with the last number there is.
     last = emit_message(Suspect((1 << 32) - 1, "node-0", "node-1"))

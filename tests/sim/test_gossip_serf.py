@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from podwire.agents.gossip.core.errors import GossipMessageError
-from podwire.agents.gossip.core.events import MemberForgotten, QueryAnswered, UserEventReceived
+from podwire.agents.gossip.core.events import MemberForgotten, QueryResponded, UserEventReceived
 from podwire.agents.gossip.core.messages import User, emit_message
 from podwire.agents.gossip.core.msgpack_fields import pack
 from podwire.agents.gossip.core.packets import parse_packet
@@ -131,7 +131,7 @@ def test_answers_also_come_through_other_members() -> None:
         one.member.send_query("_serf_ping", wants_ack=True, relay_factor=factor, now=world.now)
         world.settle(one)
         world.run(2)
-        found = [e.sender for _, e in one.events if isinstance(e, QueryAnswered)]
+        found = [e.sender for _, e in one.events if isinstance(e, QueryResponded)]
         assert len(found) == len({*found})
         return {*found}
 
@@ -187,7 +187,7 @@ def test_who_says_goodbye_once_has_left_for_all() -> None:
             statuses.append(seen.member.status(record))
 
     world.on_event = look
-    host.member.say_goodbye([world.hosts[5].member.own], now=world.now)
+    host.member.leave_now([world.hosts[5].member.own], now=world.now)
     world.settle(host)
     world.power_off(host)
     world.until(lambda: world.agree(MemberState.LEFT, host), 2)

@@ -1,4 +1,4 @@
-"""News that waits to be told, each piece a limited number of times."""
+"""The queue of pending broadcasts; each is transmitted a limited number of times."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from podwire.agents.gossip.core.packets import LENGTH_SIZE, MAX_COMPOUND
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# While many members start at once, each has news of all others, and to tell all of it as often as
-# usual would keep 100 nodes busy for minutes.  What is missed then, members that look for those
-# they do not know yet find out.
-CROWD: Final = 16
-CROWDED_LIMIT: Final = 2
+# While many members start together, each has updates on all others; sending them all as often as
+# usual would keep 100 nodes busy for minutes.  Members recover what they miss by looking up
+# the members that they do not know yet.
+BACKLOG: Final = 16
+BACKLOG_LIMIT: Final = 2
 
 
 class _Place(NamedTuple):
-    """Where news stands in the queue: what was sent least often first, then the largest."""
+    """Queue position of a broadcast: the least transmitted first, then the largest."""
 
     sent: int
     # Negative, so that the largest and the newest come first.
@@ -29,63 +29,63 @@ class _Place(NamedTuple):
 class BroadcastQueue:
     """One message about each member at most: a newer one takes the place of an older one.
 
-    ``limit`` says how often each is sent.  So there are never more messages than members.
+    ``limit`` returns the transmit limit.  So there are never more messages than members.
     """
 
     def __init__(self, limit: Callable[[], int]) -> None:
         self._limit = limit
-        self._news: dict[str, tuple[_Place, bytes]] = {}
-        # All places in order, and whom the news there is about.
+        self._updates: dict[str, tuple[_Place, bytes]] = {}
+        # All places in order, and the member that each update is about.
         self._order: list[_Place] = []
         self._about: dict[int, str] = {}
         self._count = 0
 
     def __len__(self) -> int:
-        return len(self._news)
+        return len(self._updates)
 
     def __contains__(self, about: object) -> bool:
-        return about in self._news
+        return about in self._updates
 
     @property
     def is_urgent(self) -> bool:
-        """True if some of it was not sent to anybody yet."""
+        """True if any broadcast has not been transmitted yet."""
         return bool(self._order) and not self._order[0].sent
 
-    def put(self, about: str, message: bytes, *, is_told: bool = False) -> None:
-        """Tell others ``message`` from now on.
+    def put(self, about: str, message: bytes, *, sent_to_all: bool = False) -> None:
+        """Queue ``message`` for broadcast.
 
-        With ``is_told`` all were told once, and a third less is enough for those that missed it.
+        With ``sent_to_all`` all got it once; a third fewer sends reach those that missed it.
         """
         self._count += 1
-        if about in self._news:
+        if about in self._updates:
             self._drop(about)
-        sent = self._limit() // 3 if is_told else 0
+        sent = self._limit() // 3 if sent_to_all else 0
         self._insert(about, message, _Place(sent, -len(message), -self._count))
 
     def _insert(self, about: str, message: bytes, place: _Place) -> None:
-        self._news[about] = (place, message)
+        self._updates[about] = (place, message)
         self._about[place.number] = about
         insort(self._order, place)
 
     def _drop(self, about: str) -> bytes:
-        place, message = self._news.pop(about)
+        place, message = self._updates.pop(about)
         del self._order[bisect_left(self._order, place)], self._about[place.number]
         return message
 
-    def take(self, room: int, count: int = MAX_COMPOUND) -> list[bytes]:
-        """Messages for ``room`` octets of a packet: those sent least often, then the largest."""
+    def take(self, space: int, count: int = MAX_COMPOUND) -> list[bytes]:
+        """Messages for ``space`` octets of a packet: those sent least often, then the largest."""
         order = self._order
-        limit = self._limit() if len(order) <= CROWD else CROWDED_LIMIT
+        limit = self._limit() if len(order) <= BACKLOG else BACKLOG_LIMIT
         chosen: list[_Place] = []
         at = 0
         while at < len(order) and len(chosen) < count:
             place = order[at]
-            room_left = room - LENGTH_SIZE
-            if -place.size > room_left:
+            space_left = space - LENGTH_SIZE
+            if -place.size > space_left:
                 # On to the largest that fits, of those sent as often, or to those sent more often.
-                at = bisect_left(order, (place.sent, -max(room_left, 0)), at + 1)
+                at = bisect_left(order, (place.sent, -max(space_left, 0)), at + 1)
                 continue
-            room = room_left + place.size
+            space = space_left + place.size
             chosen.append(place)
             at += 1
         taken = []

@@ -6,4 +6,4 @@ from podwire.emulator.base.errors import WireError
 
 
 class GossipMessageError(WireError):
-    """A packet or stream that is not memberlist's, or not for this cluster; says what is wrong."""
+    """A packet or stream that is not memberlist's, or not for this cluster; names the error."""

@@ -10,9 +10,9 @@ if TYPE_CHECKING:
 
 
 class MemberChanged(NamedTuple):
-    """A member's state or what it tells of itself changed.
+    """A member's state or its metadata changed.
 
-    ``before`` is None for a new one, ``accuser`` who says that it is suspect or dead.
+    ``before`` is None for a new one, ``accuser`` who reports it as suspect or dead.
     """
 
     member: MemberRecord
@@ -36,7 +36,7 @@ class NameTaken(NamedTuple):
 
 
 class Refuted(NamedTuple):
-    """``accuser`` thought that this member is dead, or was told something old of it."""
+    """``accuser`` considered this member dead, or had stale information about it."""
 
     accuser: str
 
@@ -49,7 +49,7 @@ class PathChanged(NamedTuple):
 
 
 class UserEventReceived(NamedTuple):
-    """Somebody sent a user event to all members, as ``serf event`` does."""
+    """A member sent a user event to all members, as ``serf event`` does."""
 
     name: str
     payload: bytes
@@ -58,14 +58,14 @@ class UserEventReceived(NamedTuple):
 
 
 class QueryReceived(NamedTuple):
-    """Somebody asks a question, as ``serf query`` does; ``key`` is for the answer."""
+    """A member sent a query, as ``serf query`` does; ``key`` identifies the response."""
 
     key: tuple[int, int]
     name: str
     payload: bytes
 
 
-class QueryAnswered(NamedTuple):
+class QueryResponded(NamedTuple):
     """A member has answered a query of this one, or confirmed that it has arrived."""
 
     key: tuple[int, int]
@@ -81,7 +81,7 @@ class KeysChanged(NamedTuple):
 
 
 class TimeMissed(NamedTuple):
-    """This member got no processor for so long, or its clock jumped."""
+    """This member got no CPU time for so long, or its clock jumped."""
 
     seconds: float
 
@@ -94,7 +94,7 @@ class StreamWanted(NamedTuple):
     port: int
 
 
-class MessageRefused(NamedTuple):
+class MessageRejected(NamedTuple):
     """What arrived from an address is no message for this cluster."""
 
     ip: int
@@ -110,9 +110,9 @@ Event = (
     | PathChanged
     | UserEventReceived
     | QueryReceived
-    | QueryAnswered
+    | QueryResponded
     | KeysChanged
     | TimeMissed
     | StreamWanted
-    | MessageRefused
+    | MessageRejected
 )

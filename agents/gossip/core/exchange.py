@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.streams import StreamMessage, StreamReader
 
     # What arrived and when → what to send then.
-    StreamAnswer = Callable[[StreamMessage, float], bytes]
+    StreamHandler = Callable[[StreamMessage, float], bytes]
 
 
 class Exchange:
@@ -21,13 +21,13 @@ class Exchange:
     def __init__(
         self,
         reader: StreamReader,
-        answer: StreamAnswer,
-        refuse: Callable[[str], bytes],
+        answer: StreamHandler,
+        reject: Callable[[str], bytes],
         first: bytes = b"",
     ) -> None:
         self._reader = reader
         self._answer = answer
-        self._refuse = refuse
+        self._reject = reject
         self._out = first
         # True once nothing more is to be read.
         self.is_done = False
@@ -43,7 +43,7 @@ class Exchange:
                 raise GossipMessageError("the connection was closed in the middle of a message")
             message = self._reader.receive_data(data)
         except GossipMessageError as error:
-            self._out += self._refuse(str(error))
+            self._out += self._reject(str(error))
             self.is_done = True
             return
         if message is not None:

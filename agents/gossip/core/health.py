@@ -1,4 +1,4 @@
-"""Lifeguard's local health: how much this member trusts its own judgement of others."""
+"""Lifeguard's local health: how much this member trusts its own failure detection."""
 
 from __future__ import annotations
 

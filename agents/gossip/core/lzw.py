@@ -29,7 +29,7 @@ def compress(data: bytes) -> bytes:
     table: dict[tuple[int, int], int] = {}
     newest, width = END, FIRST_WIDTH
     code = data[0]
-    # None stands for the end: the last code also counts as one that adds to the table.
+    # None marks the end: the last code also counts as one that adds to the table.
     for value in (*data[1:], None):
         if value is not None:
             longer = table.get((code, value))

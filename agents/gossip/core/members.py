@@ -1,16 +1,16 @@
-"""Who is a member, by the rules of SWIM: which message about a member replaces what is known.
+"""The member table, with SWIM's rules for which message about a member supersedes its record.
 
 Theory of operation.  Each member has an incarnation, which only it increases.  A message about a
-member counts if its incarnation is greater than what is known, or if it says worse of the same one:
-alive < suspect < dead.  A member that hears something wrong of itself refutes it with a greater
-incarnation.  So all end with the same, in whatever order messages arrive.
+member counts if its incarnation is greater than what is known, or if it reports a worse state for
+the same incarnation: alive < suspect < dead.  A member that receives a false report about itself
+refutes it with a greater incarnation.  So all members converge, in whatever order messages arrive.
 
 A suspicion becomes a death if it is not refuted in time; the time is shorter the more members
 confirm it (Lifeguard).  Source: hashicorp/memberlist, state.go.
 
-Members that are expected, because the cluster was planned with them, are there from the start: if a
-hundred had to find each other, each would hear of each a dozen times while all of them start.  They
-have some time to start before anybody suspects them.
+Members that are expected, because the cluster was planned with them, are in the table from the
+start: if a hundred had to discover each other, each would receive every record a dozen times during
+startup.  They have a grace period before they can be suspected.
 """
 
 from __future__ import annotations
@@ -35,18 +35,18 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.health import Health
     from podwire.agents.gossip.core.settings import GossipSettings
 
-# Members count one by one, for each change and refutation.  What is said with a number far ahead is
-# no truth, and nobody could refute the last numbers that 32 bits have.
+# Incarnations grow by one for each change and refutation.  A message with a number far ahead is
+# bogus, and the highest 32-bit numbers could never be refuted.
 MAX_AHEAD: Final = 1 << 20
 # Members of one cluster.  SWIM's largest known clusters have some 10,000; a node remembers at most
 # so many names that strangers make up.
 MAX_MEMBERS: Final = 16384
-# Up to so many members are told by a member itself what is new of it: that takes 0.02 s, as a full
-# mesh of BGP does.  In larger clusters nobody has to pay for all, and news takes longer.
-MAX_TOLD: Final = 256
+# Up to this many members get a member's updates directly from it: that takes 0.02 s, as a full
+# mesh of BGP does.  Larger clusters avoid the cost per member, and updates take longer.
+MAX_DIRECT: Final = 256
 # serf's reconnect_timeout: the dead are remembered so long, to be asked whether they are back.
 REMEMBER_S: Final = 24 * 3600.0
-# If two members say the same of one in such a state, neither has anything to do.
+# If two members have the same record of one in such a state, neither has anything to do.
 _SETTLED: Final = (MemberState.ALIVE, MemberState.LEFT)
 # How long expected members may take to start, and how much longer for each: they share a host.
 START_S: Final = 2.0
@@ -63,7 +63,7 @@ class MemberTable:
         rng: random.Random,
         *,
         health: Health,
-        news: BroadcastQueue,
+        updates: BroadcastQueue,
         events: deque[Event],
         now: float,
         expected: Collection[MemberRecord] = (),
@@ -77,18 +77,18 @@ class MemberTable:
         self._settings = settings
         self._rng = rng
         self._health = health
-        self._news = news
+        self._updates = updates
         self._events = events
         self._members = {record.name: Member(record, now) for record in (own, *expected)}
-        # Those of this cluster, which tell all others what is new of them.
+        # Members of this cluster, which send their updates directly to all others.
         self._planned = {record.name: (record.ip, record.port) for record in expected}
         # Expected members that were not heard yet, and how long they may take to start.
         self._awaited = {record.name for record in expected}
-        # What is said of those that are said to be elsewhere: they have to be probed.
+        # Records of members that are reported at another address: they have to be probed.
         self.claims: dict[str, Alive] = {}
         self._is_starting = bool(expected)
         self._starts_until = now + START_S + START_EACH_S * len(expected)
-        # Those that are gone: few, so that nobody has to look through all members for them.
+        # Members that are gone; kept separately to avoid scanning all members.
         self._gone: dict[str, Member] = {}
         self._suspicions: dict[str, Suspicion] = {}
         # The order in which members are probed.
@@ -97,10 +97,10 @@ class MemberTable:
         self._is_neighbour_next = False
         # All names in order; empty when that has to be found out again.
         self._in_order: list[str] = []
-        # Whose turn to be told news is next, from the end.
+        # The next gossip targets, taken from the end.
         self._listeners: list[str] = []
         if not expected:
-            self._tell_alive(own)
+            self._send_alive(own)
 
     # -- what is known -----------------------------------------------------------------------------
 
@@ -125,12 +125,12 @@ class MemberTable:
             self._awaited.discard(name)
             claim = self.claims.pop(name, None)
             if claim is not None:
-                self._refuse(member.record, claim)
+                self._reject(member.record, claim)
 
     def obituary(self, name: str, ip: int) -> tuple[Dead, ...]:
-        """What to tell a member that has sent something but is taken for gone: it can refute that.
+        """The message for a sender that is considered gone, so that it can refute that.
 
-        memberlist tells nothing to who has left.  If that was said by mistake, by an agent that
+        memberlist does not write to members that left.  If reported by mistake, by an agent that
         remembers an earlier life of the cluster, a node would miss its routes for half a minute.
         """
         gone = self._gone.get(name)
@@ -140,12 +140,12 @@ class MemberTable:
         return (Dead(gone.record.incarnation, name, accuser),)
 
     def not_found(self, name: str, now: float) -> None:
-        """An expected member does not answer: it may be where somebody says that it is."""
+        """An expected member does not respond: it may be at the address that a peer reports."""
         claim = self.claims.pop(name, None)
         if claim is not None:
             self.alive(claim, now, is_free=True)
 
-    def _refuse(self, known: MemberRecord, claim: Alive) -> None:
+    def _reject(self, known: MemberRecord, claim: Alive) -> None:
         self._events.append(NameTaken(known.name, known.ip, known.port, (claim.ip, claim.port)))
 
     def records(self) -> list[MemberRecord]:
@@ -157,16 +157,16 @@ class MemberTable:
         return [member.record for member in self._members.values()]
 
     @property
-    def tells_all(self) -> bool:
-        """True if this member tells each other one itself what is new of it."""
-        return bool(self._planned) and len(self._members) <= MAX_TOLD
+    def notifies_all(self) -> bool:
+        """True if this member sends its updates directly to every other member."""
+        return bool(self._planned) and len(self._members) <= MAX_DIRECT
 
     def names(self) -> list[str]:
         """The names of all members, the dead included until they are forgotten."""
         return [*self._members]
 
     def left(self) -> tuple[str, ...]:
-        """The names of members that said goodbye."""
+        """The names of members that left gracefully."""
         return tuple(n for n, m in self._gone.items() if m.record.state is MemberState.LEFT)
 
     def current(self, now: float) -> Iterator[MemberRecord]:
@@ -191,7 +191,7 @@ class MemberTable:
         """Live members to ask for a ping of ``name``: one by chance, and before it the others.
 
         Those are the same, in the same order, when ``name`` asks for a ping of this one.  So both
-        ends of a broken link go round it the same way: firewalls on the way see a whole connection.
+        ends of a broken link choose the same relay, so firewalls on the path see both directions.
         Members that pass on no packets come last.
         """
         ends = "/".join(sorted((self.own_name, name)))
@@ -209,10 +209,10 @@ class MemberTable:
         return [*others[: count - 1], self._rng.choice(others[count - 1 :])]
 
     def choose_listeners(self, now: float) -> list[MemberRecord]:
-        """Members to tell news: the dead too, for a while, but nobody who left.
+        """Gossip targets: includes dead members for a while, but none that left.
 
-        All get their turn in a random order.  memberlist draws anew each time, and so more often
-        leaves somebody out.
+        All get their turn in a random order.  memberlist samples independently, and so more often
+        misses a member.
         """
         deaf = {
             name
@@ -286,9 +286,9 @@ class MemberTable:
     def alive(
         self, message: Alive, now: float, *, by_itself: bool = False, is_free: bool = False
     ) -> None:
-        """Somebody tells what a member says of itself, or it does so ``by_itself``.
+        """Handle an alive message, relayed by a peer or sent by the member ``by_itself``.
 
-        ``is_free``: nobody else has the name.
+        ``is_free``: no other member has the name.
         """
         name, member = message.node, self._members.get(message.node)
         known_incarnation = 0 if member is None else member.record.incarnation
@@ -314,7 +314,7 @@ class MemberTable:
                 self._members[name] = Member(record, now)
                 self._in_order.clear()
                 self._round.insert(self._rng.randint(self._next, len(self._round)), name)
-                self._tell_alive(record)
+                self._send_alive(record)
                 self._events.append(MemberChanged(record, None))
             return
         known = member.record
@@ -334,7 +334,7 @@ class MemberTable:
                 self.claims[name] = message
                 return
             if not (is_planned and by_itself):
-                self._refuse(known, message)
+                self._reject(known, message)
                 return
         if name == self.own_name:
             same = (known.meta, known.versions) == (record.meta, record.versions)
@@ -343,18 +343,20 @@ class MemberTable:
             ):
                 self._refute(record.incarnation, "")
             return
-        # Who is gone for long, or left for another address, begins anew.
+        # A member that is long gone, or left for another address, starts with a new record.
         if record.incarnation <= known.incarnation and not (is_past or has_moved):
             return
         was_gone = member.is_gone
         self._drop_suspicion(member)
         self._change(member, record, now)
-        self._tell_alive(record, is_told=by_itself and name in self._planned and self.tells_all)
+        self._send_alive(
+            record, sent_to_all=by_itself and name in self._planned and self.notifies_all
+        )
         if was_gone and name not in self._round:
             self._round.insert(self._rng.randint(self._next, len(self._round)), name)
 
     def suspect(self, message: Suspect, now: float) -> None:
-        """Somebody hears nothing from a member."""
+        """Handle a report that a member does not respond."""
         member = self._members.get(message.node)
         if member is None or not self._counts(member, message.incarnation):
             return
@@ -368,7 +370,7 @@ class MemberTable:
             return
         record = member.record._replace(state=MemberState.SUSPECT, incarnation=message.incarnation)
         self._change(member, record, now, message.accuser)
-        self._news.put(message.node, emit_message(message))
+        self._updates.put(message.node, emit_message(message))
         size = self.size(now)
         expected = self._settings.expected_confirmations(size)
         until = now + self._settings.suspicion_s(size, expected, 0)
@@ -382,10 +384,10 @@ class MemberTable:
         accusers[message.accuser] = None
         wait_s = self._settings.suspicion_s(self.size(now), suspicion.expected, len(accusers) - 1)
         suspicion.until = suspicion.since + wait_s
-        self._news.put(member.record.name, emit_message(message))
+        self._updates.put(member.record.name, emit_message(message))
 
     def dead(self, message: Dead, now: float) -> None:
-        """A member failed, or says itself that it leaves."""
+        """A member failed, or announces that it is leaving."""
         member = self._members.get(message.node)
         if member is None or member.is_gone or not self._counts(member, message.incarnation):
             return
@@ -396,10 +398,10 @@ class MemberTable:
         state = MemberState.LEFT if message.accuser == message.node else MemberState.DEAD
         record = member.record._replace(state=state, incarnation=message.incarnation)
         self._change(member, record, now, message.accuser)
-        self._news.put(message.node, emit_message(message))
+        self._updates.put(message.node, emit_message(message))
 
     def give_up(self, name: str) -> None:
-        """Show a member that failed as one that left: nobody expects it back."""
+        """Show a member that failed as one that left: it is not expected back."""
         member = self._members.get(name)
         if member is not None and member.record.state is MemberState.DEAD:
             record = member.record._replace(state=MemberState.LEFT)
@@ -429,7 +431,7 @@ class MemberTable:
             elif record.state is MemberState.LEFT:
                 self.dead(Dead(incarnation, name, name), now)
             else:
-                # Whoever is dead there may refute it here.
+                # A member that is dead there may refute it here.
                 self.suspect(Suspect(incarnation, name, self.own_name), now)
 
     def _counts(self, member: Member, incarnation: int) -> bool:
@@ -438,11 +440,11 @@ class MemberTable:
     # -- this member -------------------------------------------------------------------------------
 
     def set_meta(self, meta: bytes) -> None:
-        """Tell all something new of this member."""
+        """Broadcast an update about this member."""
         self._renew(self.own.incarnation, meta)
 
     def leave(self, now: float) -> None:
-        """Say goodbye; it is told once ``news`` has no message about this member any more."""
+        """Announce leaving; complete once ``updates`` has no message about this member."""
         self.is_leaving = True
         self.dead(Dead(self.own.incarnation, self.own_name, self.own_name), now)
 
@@ -452,16 +454,16 @@ class MemberTable:
         self._events.append(Refuted(accuser))
 
     def _renew(self, known: int, meta: bytes) -> None:
-        """Say something new, with an incarnation above all that others may know."""
+        """Broadcast an update, with an incarnation above all that others may know."""
         incarnation = max(known, self._claimed) + 1
         member = self._members[self.own_name]
         member.record = member.record._replace(incarnation=incarnation, meta=meta)
-        self._tell_alive(member.record, is_told=self.tells_all)
+        self._send_alive(member.record, sent_to_all=self.notifies_all)
 
     # -- time --------------------------------------------------------------------------------------
 
     def get_timer(self) -> float | None:
-        """When the next suspicion ends."""
+        """When the next suspicion times out."""
         return min((s.until for s in self._suspicions.values()), default=None)
 
     def handle_timer(self, now: float) -> None:
@@ -469,8 +471,8 @@ class MemberTable:
         if self._is_starting and now >= self._starts_until:
             self._is_starting = False
             if self.own.incarnation > 1 and not self.is_leaving:
-                # Who has started since this member told it last does not know it.
-                self._tell_alive(self.own)
+                # Members that started after the last broadcast do not know it.
+                self._send_alive(self.own)
         for name, suspicion in list(self._suspicions.items()):
             if suspicion.until <= now:
                 self.dead(Dead(self._members[name].record.incarnation, name, self.own_name), now)
@@ -491,5 +493,5 @@ class MemberTable:
         if before._replace(incarnation=record.incarnation) != record:
             self._events.append(MemberChanged(record, before.state, accuser))
 
-    def _tell_alive(self, record: MemberRecord, *, is_told: bool = False) -> None:
-        self._news.put(record.name, emit_alive(record), is_told=is_told)
+    def _send_alive(self, record: MemberRecord, *, sent_to_all: bool = False) -> None:
+        self._updates.put(record.name, emit_alive(record), sent_to_all=sent_to_all)

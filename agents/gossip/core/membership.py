@@ -1,11 +1,11 @@
-"""SWIM membership as memberlist speaks it, sans IO.
+"""SWIM membership, compatible with memberlist; sans IO.
 
-Theory of operation.  ``MemberTable`` decides who is a member, ``Prober`` who still lives.  What
-they have to tell waits in a queue: it rides on every packet, and is sent to a few random members at
-once and then in each gossip interval, until it was sent often enough for the size of the cluster.
-Now and then two members compare all they know over TCP, which mends what was lost.  In the same way
-members that failed, and addresses to begin with that nobody was found at, are tried again: so
-clusters that were started or cut apart find together.
+``MemberTable`` tracks membership and ``Prober`` detects failures.  Their broadcasts are queued,
+piggybacked on every packet, and sent to a few random members immediately and in each gossip
+interval, until the transmit limit for the cluster's size is reached.  Periodically two members
+exchange their full state over TCP, which repairs lost updates.  Failed members and unresponsive
+seed addresses are retried in the same way, so clusters that were started separately or partitioned
+merge.
 
 Source: hashicorp/memberlist, state.go; serf's reconnect.
 """
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.gossip.core.broadcasts import BroadcastQueue
 from podwire.agents.gossip.core.errors import GossipMessageError
-from podwire.agents.gossip.core.events import MessageRefused, StreamWanted, TimeMissed
+from podwire.agents.gossip.core.events import MessageRejected, StreamWanted, TimeMissed
 from podwire.agents.gossip.core.exchange import Exchange
 from podwire.agents.gossip.core.health import Health
 from podwire.agents.gossip.core.member import GONE, emit_alive
@@ -27,10 +27,10 @@ from podwire.agents.gossip.core.messages import (
     Ack,
     Alive,
     Dead,
+    ErrorResponse,
     IndirectPing,
     Nack,
     Ping,
-    Refusal,
     Suspect,
     User,
     emit_message,
@@ -59,18 +59,18 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
     from podwire.agents.gossip.core.events import Event
-    from podwire.agents.gossip.core.exchange import StreamAnswer
+    from podwire.agents.gossip.core.exchange import StreamHandler
     from podwire.agents.gossip.core.keyring import KeyRing
     from podwire.agents.gossip.core.messages import Message
     from podwire.agents.gossip.core.streams import StreamMessage
 
 PORT: Final = 7946
-# Waits between attempts to find members: at the start all begin at once, later as in serf.
+# Waits between attempts to find members: at the start all begin together, later as in serf.
 SEEK_S: Final = (0.05, 30.0)
-# A member that did not run for so long says so; shorter pauses are usual on a busy host.
-TELL_MISSED_S: Final = 2.0
+# A member that did not run for so long reports it; shorter pauses are usual on a busy host.
+REPORT_MISSED_S: Final = 2.0
 # How many members look themselves when they hear that one is suspected.  Without that confirmations
-# come by chance, and now and then a death would take twice as long.
+# come by chance, and occasionally a death would take twice as long.
 CONFIRMING: Final = 5
 # While a cluster starts, its members share a busy host and answer late: for so many others a member
 # begins with one point of bad health.
@@ -92,7 +92,7 @@ class Datagram(NamedTuple):
 class Membership:
     """One member of a cluster.
 
-    ``meta`` is what it tells of itself, ``seeds`` are addresses (ip, port) where others may be.
+    ``meta`` is the metadata it advertises, ``seeds`` are addresses (ip, port) where others may be.
     ``expected`` are members that start with it: they know each other, and this one, from the start.
     ``can_relay`` is False for members that packets cannot go through when a link is broken.
     """
@@ -121,29 +121,29 @@ class Membership:
         self._seeds = tuple(seed for seed in seeds if seed != (ip, port))
         self._events: deque[Event] = deque()
         self._out: list[Datagram] = []
-        self._room = MAX_PACKET - _HEADERS - len(label) - (keys.overhead if keys else 0)
-        self._news = BroadcastQueue(lambda: settings.transmit_limit(self._size))
-        self._user_news = BroadcastQueue(lambda: settings.transmit_limit(self._size))
+        self._space = MAX_PACKET - _HEADERS - len(label) - (keys.overhead if keys else 0)
+        self._updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
+        self._user_updates = BroadcastQueue(lambda: settings.transmit_limit(self._size))
         self._health = Health(len(expected) // MEMBERS_A_POINT)
         own = MemberRecord(name, ip, port, meta, 1, MemberState.ALIVE, versions)
         self._size = 1 + len(expected)
-        # The incarnation that all others were told last.
-        self._told = own.incarnation
+        # The incarnation that was last sent to all members.
+        self._announced = own.incarnation
         self._is_expected = bool(expected)
-        # True once another member has told all that it knows.
+        # True once another member has sent its full state.
         self.is_informed = False
         self._table = MemberTable(
             own,
             settings,
             rng,
             health=self._health,
-            news=self._news,
+            updates=self._updates,
             events=self._events,
             now=now,
             expected=expected,
             can_relay=can_relay,
         )
-        # Random beginnings, so that members do not all act at once.
+        # Random initial delays, so that members do not act in lockstep.
         probe_at = now + rng.random() * settings.probe_interval_s
         self._prober = Prober(
             self._table, settings, self._health, self, events=self._events, first_at=probe_at
@@ -165,7 +165,7 @@ class Membership:
 
     @property
     def health(self) -> int:
-        """0 to 7: how much this member distrusts its own judgement."""
+        """0 to 7: how much this member distrusts its own failure detection."""
         return self._health.score
 
     @property
@@ -193,11 +193,11 @@ class Membership:
     # -- commands ----------------------------------------------------------------------------------
 
     def set_meta(self, meta: bytes) -> None:
-        """Tell all members something new of this one."""
+        """Broadcast an update about this member."""
         self._table.set_meta(meta)
 
     def probe(self, name: str, *, now: float) -> None:
-        """Find out at once whether a member can be reached."""
+        """Probe a member immediately."""
         self._prober.probe(name, self._own_time(now))
 
     def join(self, ip: int, port: int, *, now: float) -> Exchange:
@@ -205,18 +205,18 @@ class Membership:
         return self._sync(ip, port, self._own_time(now), join=True)
 
     def give_up(self, name: str, *, now: float) -> None:
-        """Take a member for one that has left, whatever it says: nobody expects it back."""
+        """Mark a member as left, whatever it reports: it is not expected back."""
         record = self._table.get(name)
         if record is not None:
             self._table.dead(Dead(record.incarnation, name, name), self._own_time(now))
             self._table.give_up(name)
 
     def leave(self, *, now: float) -> None:
-        """Say goodbye; ``has_left`` once enough others were told."""
+        """Announce leaving; ``has_left`` once enough members were notified."""
         self._table.leave(self._own_time(now))
 
-    def say_goodbye(self, members: Iterable[MemberRecord], *, now: float) -> None:
-        """Leave and tell ``members`` at once, who tell the others; this member may end then."""
+    def leave_now(self, members: Iterable[MemberRecord], *, now: float) -> None:
+        """Leave and notify ``members`` directly, which gossip it; this member may then exit."""
         self.leave(now=now)
         for member in members:
             self.send(member.ip, member.port, *self._farewell())
@@ -229,10 +229,10 @@ class Membership:
     def has_left(self) -> bool:
         """True when this member may end."""
         alone = not self._table.choose(1)
-        return self._table.is_leaving and (alone or self.own.name not in self._news)
+        return self._table.is_leaving and (alone or self.own.name not in self._updates)
 
     def _own_time(self, now: float) -> float:
-        """The member's own time, which stands still while it does not run."""
+        """The member's own time, which is paused while it does not run."""
         before_s = self._time.missed_s
         time = self._time.convert(now)
         missed_s = self._time.missed_s - before_s
@@ -241,7 +241,7 @@ class Membership:
         return time
 
     def _missed_time(self, seconds: float) -> None:
-        if abs(seconds) >= TELL_MISSED_S:
+        if abs(seconds) >= REPORT_MISSED_S:
             self._events.append(TimeMissed(seconds))
         # Others on the same host may have missed as much.
         self._missed_s += max(0.0, seconds)
@@ -257,7 +257,7 @@ class Membership:
         try:
             messages = parse_packet(data, keys=self._keys, label=self._label)
         except GossipMessageError as error:
-            self._events.append(MessageRefused(ip, port, str(error)))
+            self._events.append(MessageRejected(ip, port, str(error)))
             return
         now = self._own_time(now)
         for message in messages:
@@ -274,9 +274,9 @@ class Membership:
                     self._table.heard(message.source_node, to[0])
                     ack = Ack(message.seq, self._ack_payload())
                     self.send(*to, ack, *self._table.obituary(message.source_node, to[0]))
-                    if message.asked_by and message.asked_by not in self.helpers:
-                        # If the link is broken, both ends need a way round it.
-                        self._prober.probe(message.asked_by, now)
+                    if message.requester and message.requester not in self.helpers:
+                        # If the link is broken, both ends need a relay.
+                        self._prober.probe(message.requester, now)
             case IndirectPing():
                 to = (message.source_ip or ip, message.source_port or port)
                 self._prober.ping_for(message, *to, now)
@@ -285,7 +285,7 @@ class Membership:
             case Nack():
                 self._prober.nacked(message.seq)
             case Alive():
-                is_idle = not self._news
+                is_idle = not self._updates
                 self._table.alive(message, now, by_itself=message.ip == ip)
                 if is_idle:
                     self._put_off_gossip(now)
@@ -293,7 +293,7 @@ class Membership:
                 is_new = self._is_alive(message.node)
                 self._table.suspect(message, now)
                 if is_new and self._rng.random() * self._size < CONFIRMING:
-                    # Some find out at once, instead of when it is their turn.
+                    # Some members probe immediately, instead of in their regular order.
                     self._prober.probe(message.node, now)
             case Dead():
                 self._table.dead(message, now)
@@ -303,8 +303,8 @@ class Membership:
                 pass
 
     def _put_off_gossip(self, now: float) -> None:
-        """Repeat what all were told later: now all of them are busy with it."""
-        if self._news and not self._news.is_urgent:
+        """Retransmit later what was sent to all: they are still processing it."""
+        if self._updates and not self._updates.is_urgent:
             wait_s = self._settings.gossip_interval_s * (1 + self._rng.random())
             self._gossip_at = max(self._gossip_at, now + wait_s)
 
@@ -315,30 +315,30 @@ class Membership:
     def send(self, ip: int, port: int, *messages: Message) -> None:
         """Send messages in one packet, and as much news as fits."""
         emitted = [emit_message(message) for message in messages]
-        room = self._room - COMPOUND_HEADER - sum(len(m) + LENGTH_SIZE for m in emitted)
-        emitted += self._take_news(room, MAX_COMPOUND - len(emitted))
+        space = self._space - COMPOUND_HEADER - sum(len(m) + LENGTH_SIZE for m in emitted)
+        emitted += self._take_updates(space, MAX_COMPOUND - len(emitted))
         packet = emit_packet(emitted, keys=self._keys, label=self._label)
         self._out.append(Datagram(packet, ip, port))
 
-    def _take_news(self, room: int, count: int = MAX_COMPOUND) -> list[bytes]:
+    def _take_updates(self, space: int, count: int = MAX_COMPOUND) -> list[bytes]:
         """News of members first, then that of the program above."""
-        news = self._news.take(room, count)
-        if self._user_news:
-            room -= sum(len(message) + LENGTH_SIZE for message in news)
-            news += self._user_news.take(room, count - len(news))
-        return news
+        updates = self._updates.take(space, count)
+        if self._user_updates:
+            space -= sum(len(message) + LENGTH_SIZE for message in updates)
+            updates += self._user_updates.take(space, count - len(updates))
+        return updates
 
     def datagrams_to_send(self) -> list[Datagram]:
         """What to send now."""
-        if self.own.incarnation != self._told:
-            self._told = self.own.incarnation
-            if self._table.tells_all and self.own.state is MemberState.ALIVE:
-                self._tell_all()
+        if self.own.incarnation != self._announced:
+            self._announced = self.own.incarnation
+            if self._table.notifies_all and self.own.state is MemberState.ALIVE:
+                self._announce_to_all()
         out, self._out = self._out, []
         return out
 
-    def _tell_all(self) -> None:
-        """Tell each member itself what is new of this one; gossip mends what gets lost."""
+    def _announce_to_all(self) -> None:
+        """Send this member's update directly to each member; gossip repairs losses."""
         packet = emit_packet([emit_alive(self.own)], keys=self._keys, label=self._label)
         self._out += [
             Datagram(packet, record.ip, record.port)
@@ -371,11 +371,11 @@ class Membership:
                 case _:
                     return b""
 
-        def refuse(reason: str) -> bytes:
-            self._events.append(MessageRefused(ip, port, reason))
-            return self._emit(Refusal(reason))
+        def reject(reason: str) -> bytes:
+            self._events.append(MessageRejected(ip, port, reason))
+            return self._emit(ErrorResponse(reason))
 
-        return Exchange(self._reader(), answer, refuse)
+        return Exchange(self._reader(), answer, reject)
 
     def ping_by_stream(self, member: MemberRecord, ping: Ping) -> None:
         """Ping a member where datagrams may be lost but connections work."""
@@ -392,9 +392,9 @@ class Membership:
             match message:
                 case PushPull():
                     self._merge(message, self._own_time(now), is_joining=join and self._is_new)
-                case Refusal(reason):
+                case ErrorResponse(reason):
                     self._events.append(
-                        MessageRefused(ip, port, f"the peer rejected our message: {reason}")
+                        MessageRejected(ip, port, f"the peer rejected our message: {reason}")
                     )
                 case _:
                     pass
@@ -402,12 +402,12 @@ class Membership:
 
         return self._connect(ip, port, self._state(now, join=join), answer)
 
-    def _connect(self, ip: int, port: int, first: StreamMessage, answer: StreamAnswer) -> Exchange:
-        def refuse(reason: str) -> bytes:
-            self._events.append(MessageRefused(ip, port, reason))
+    def _connect(self, ip: int, port: int, first: StreamMessage, answer: StreamHandler) -> Exchange:
+        def reject(reason: str) -> bytes:
+            self._events.append(MessageRejected(ip, port, reason))
             return b""
 
-        exchange = Exchange(self._reader(), answer, refuse, self._emit(first))
+        exchange = Exchange(self._reader(), answer, reject, self._emit(first))
         self._events.append(StreamWanted(exchange, ip, port))
         return exchange
 
@@ -432,8 +432,8 @@ class Membership:
         """What answers to pings bring."""
         return b""
 
-    def ping_answered(self, name: str, round_trip_s: float, payload: bytes) -> None:
-        """A member answered a ping at once."""
+    def ping_acked(self, name: str, round_trip_s: float, payload: bytes) -> None:
+        """A member acknowledged a ping directly."""
 
     def _take_user_message(self, payload: bytes, now: float) -> None:
         """A message of the program above has arrived."""
@@ -453,7 +453,7 @@ class Membership:
         suspicion_at = self._table.get_timer()
         if suspicion_at is not None:
             times.append(suspicion_at)
-        if (self._news or self._user_news) and self._size > 1:
+        if (self._updates or self._user_updates) and self._size > 1:
             times.append(self._gossip_at)
         return self._time.set_timer(min(times))
 
@@ -469,17 +469,17 @@ class Membership:
             self._sync_at = now + settings.sync_every_s(self._size)
             for member in self._table.choose(1):
                 self._sync(member.ip, member.port, now, join=False)
-        if self._gossip_at <= now and (self._news or self._user_news):
+        if self._gossip_at <= now and (self._updates or self._user_updates):
             self._gossip_at = now + settings.gossip_interval_s
             self._gossip(now)
 
     def _gossip(self, now: float) -> None:
         for member in self._table.choose_listeners(now):
-            news = self._take_news(self._room - COMPOUND_HEADER)
-            if not news:
+            updates = self._take_updates(self._space - COMPOUND_HEADER)
+            if not updates:
                 return
             crc = member.versions[1:2] >= bytes((_CRC_SINCE,))
-            packet = emit_packet(news, crc=crc, keys=self._keys, label=self._label)
+            packet = emit_packet(updates, crc=crc, keys=self._keys, label=self._label)
             self._out.append(Datagram(packet, member.ip, member.port))
 
     @property
@@ -488,14 +488,14 @@ class Membership:
         return self._seek_wait_s < SEEK_S[1]
 
     def _seek(self, now: float) -> None:
-        """Try one of those that failed, or an address to begin with where nobody was found yet.
+        """Retry a failed member, or a seed address where no member was found yet.
 
         In its first minute a member may be the one that does not know the others yet.  Later, the
         fewer are missing and the more there are to look for them, the less often one does.
         """
         records = self._table.unsorted()
         there = {(r.ip, r.port) for r in records}
-        # The first exchange is with anybody: what is expected may have changed long ago.
+        # The first exchange is with any member: what is expected may have changed long ago.
         missing = [seed for seed in self._seeds if seed not in there or not self.is_informed]
         missing += [(lost.ip, lost.port) for lost in self._table.lost()]
         alive = sum(record.state is MemberState.ALIVE for record in records)

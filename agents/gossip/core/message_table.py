@@ -26,25 +26,25 @@ REMEMBERED: Final = 4096
 class MessageTable(Generic[Message]):
     """Reads and writes the messages of one protocol: each type's class, and its map's fields.
 
-    Those of the types in ``news`` come again and again from many members: they are read once.
+    Those of the types in ``updates`` come again and again from many members: they are read once.
     """
 
     def __init__(
         self,
         types: Mapping[int, tuple[type[Any], Sequence[Field]]],
-        news: Collection[int] = (),
+        updates: Collection[int] = (),
     ) -> None:
         self._types = types
-        self._news = news
-        self._parse_news = functools.lru_cache(REMEMBERED)(self._parse)
+        self._updates = updates
+        self._parse_update = functools.lru_cache(REMEMBERED)(self._parse)
         self._classes = {made: (kind, fields) for kind, (made, fields) in types.items()}
 
     def parse(self, data: bytes) -> Message | None:
         """Read a message; None for a type that is not in the table.  Raises GossipMessageError."""
         if not data:
             raise GossipMessageError("empty message")
-        if data[0] in self._news:
-            return self._parse_news(data)
+        if data[0] in self._updates:
+            return self._parse_update(data)
         return self._parse(data) if data[0] in self._types else None
 
     def _parse(self, data: bytes) -> Message:

@@ -13,11 +13,11 @@ from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.message_table import MessageTable
 from podwire.agents.gossip.core.msgpack_fields import address, number, octets, text, truth
 
-# memberlist's MetaMaxSize: what a member may tell of itself.
+# memberlist's MetaMaxSize: the limit on a member's metadata.
 MAX_META: Final = 512
 # A reason in an error: Go has no limit.
 MAX_REASON: Final = 4096
-# Protocol minimum, maximum and current, then the same of the delegate: serf, or nobody.
+# Protocol minimum, maximum and current, then the same of the delegate: serf, or none.
 SERF_VERSIONS: Final = bytes((1, 5, 2, 2, 5, 5))
 PLAIN_VERSIONS: Final = bytes((1, 5, 2, 0, 0, 0))
 
@@ -45,8 +45,8 @@ class MessageType(enum.IntEnum):
 class Ping(NamedTuple):
     """Asks ``node`` for an Ack, to be sent to ``source_ip`` and ``source_port``.
 
-    ``asked_by`` is the member that gets no answer itself, if the ping is for one.  memberlist does
-    not say that, and ignores it.
+    ``requester`` is the member that gets no answer itself, if the ping is for one.  memberlist does
+    not send it, and ignores it.
     """
 
     seq: int
@@ -54,11 +54,11 @@ class Ping(NamedTuple):
     source_ip: int = 0
     source_port: int = 0
     source_node: str = ""
-    asked_by: str = ""
+    requester: str = ""
 
 
 class IndirectPing(NamedTuple):
-    """Asks a third member to ping ``node``; with ``nack`` it says so if that does not answer."""
+    """Asks a third member to ping ``node``; with ``nack`` it reports a missing response."""
 
     seq: int
     ip: int
@@ -92,7 +92,7 @@ class Suspect(NamedTuple):
 
 
 class Alive(NamedTuple):
-    """What a member tells of itself; a greater ``incarnation`` replaces a smaller one."""
+    """A member's own record; a greater ``incarnation`` replaces a smaller one."""
 
     incarnation: int
     node: str
@@ -116,13 +116,13 @@ class User(NamedTuple):
     payload: bytes
 
 
-class Refusal(NamedTuple):
+class ErrorResponse(NamedTuple):
     """Why a stream was not answered."""
 
     reason: str
 
 
-Message = Ping | IndirectPing | Ack | Nack | Suspect | Alive | Dead | User | Refusal
+Message = Ping | IndirectPing | Ack | Nack | Suspect | Alive | Dead | User | ErrorResponse
 
 _VERSIONS: Final = octets("Vsn", 6)
 _SOURCE: Final = (address("SourceAddr"), number("SourcePort", 16), text("SourceNode"))
@@ -163,15 +163,15 @@ _TYPES: Final[dict[int, Any]] = {
         ),
     ),
     MessageType.DEAD: (Dead, _ACCUSATION),
-    MessageType.ERROR: (Refusal, (text("Error", MAX_REASON),)),
+    MessageType.ERROR: (ErrorResponse, (text("Error", MAX_REASON),)),
 }
 _MESSAGES: Final = MessageTable[Message](
-    _TYPES, news=(MessageType.SUSPECT, MessageType.ALIVE, MessageType.DEAD)
+    _TYPES, updates=(MessageType.SUSPECT, MessageType.ALIVE, MessageType.DEAD)
 )
 
 
 def parse_message(data: bytes) -> Message:
-    """Read one message; GossipMessageError says what is wrong with it."""
+    """Read one message; GossipMessageError names its error."""
     if data[:1] == bytes((MessageType.USER,)):
         return User(data[1:])
     message = _MESSAGES.parse(data)

@@ -26,7 +26,7 @@ _MAPPED: Final = b"\x00" * 10 + b"\xff" * 2
 class Field(NamedTuple):
     """One field: its key, and how its value is read and written.
 
-    An ``optional`` one is not written if it has the value that stands for its absence.
+    An ``optional`` one is not written if it has the value that denotes its absence.
     """
 
     key: str

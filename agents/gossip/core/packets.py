@@ -93,7 +93,7 @@ def _parse_layers(data: bytes) -> list[Message]:
 
 
 def emit_label(label: bytes) -> bytes:
-    """What stands before packets and streams of a cluster with a label."""
+    """The prefix of packets and streams of a cluster with a label."""
     return bytes((MessageType.HAS_LABEL, len(label))) + label if label else b""
 
 
@@ -148,7 +148,7 @@ def _parts(data: bytes) -> list[bytes]:
 
 
 def _check_crc(data: bytes) -> bytes:
-    said, rest = data[1 : 1 + _CRC_SIZE], data[1 + _CRC_SIZE :]
-    if int.from_bytes(said, "big") != zlib.crc32(rest) or len(said) != _CRC_SIZE:
+    checksum, rest = data[1 : 1 + _CRC_SIZE], data[1 + _CRC_SIZE :]
+    if int.from_bytes(checksum, "big") != zlib.crc32(rest) or len(checksum) != _CRC_SIZE:
         raise GossipMessageError("invalid checksum")
     return rest

@@ -1,14 +1,14 @@
-"""Whether other members still live: one is probed in each interval.
+"""Failure detection: probes one member in each interval.
 
-Theory of operation.  The probed member gets a ping.  If it does not answer in time, three others
-are asked to ping it, and it is pinged over TCP.  If there is no answer of any kind by the end of
-the interval, it is suspected.  Members asked say so if they get none either (Nack): a member that
-hears not even that has trouble itself, and gives others more time.
+The target gets a ping.  If it does not respond in time, three other members ping it indirectly, and
+it is pinged over TCP.  Without any response by the end of the interval, it is suspected.  Members
+whose indirect ping fails send a Nack: a prober that does not even receive those is unhealthy
+itself, and extends its timeouts.
 
-If only another member gets an answer, the direct link is broken and that member is a helper:
-packets can go through it, unless it is one that passes on none.  The link is then probed in every
-interval until it works again.  The probed member learns from the ping who has asked for it, and
-probes that one: so both have a helper.
+If only an indirect ping succeeds, the direct link is broken and that member becomes a helper:
+packets can be relayed through it, unless it does not forward.  The link is then probed in every
+interval until it recovers.  The target learns from the ping which member requested it, and probes
+that member, so both have a helper.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.settings import GossipSettings
     from podwire.agents.gossip.core.streams import MemberRecord
 
-# Pings for others at a time: with 1000 members all would have to lose their target at once.
+# Pings for others at a time: with 1000 members all would have to lose their target together.
 MAX_RELAYED: Final = 1024
 # Who is probed out of turn has been silent already: others are asked this soon.
 QUICK_TIMEOUT_S: Final = 0.1
@@ -39,7 +39,7 @@ QUICK_TIMEOUT_S: Final = 0.1
 # anyway: to wake an idle process costs more than all else that a probe does.
 SLACK: Final = 0.25
 # How long a member's own answer is waited for when another one has reached it.
-DIRECT_ANSWER_S: Final = 0.1
+DIRECT_ACK_S: Final = 0.1
 
 
 class Sending(Protocol):
@@ -49,7 +49,7 @@ class Sending(Protocol):
 
     def ping_by_stream(self, member: MemberRecord, ping: Ping) -> None: ...
 
-    def ping_answered(self, name: str, round_trip_s: float, payload: bytes) -> None: ...
+    def ping_acked(self, name: str, round_trip_s: float, payload: bytes) -> None: ...
 
 
 @dataclass(slots=True)
@@ -57,12 +57,12 @@ class _Probe:
     member: MemberRecord
     since: float
     until: float
-    # In turn, or because somebody wants to know.
+    # In regular order, or on request.
     in_turn: bool
     # None once others were asked.
-    ask_at: float | None
+    relay_at: float | None
     # Who was asked, by address.
-    asked: dict[int, str] = field(default_factory=dict)
+    indirect: dict[int, str] = field(default_factory=dict)
     nacks: int = 0
     # Who has reached the member.
     helper: str = ""
@@ -128,42 +128,42 @@ class Prober:
         seq = self._next_seq()
         until = now + self._settings.probe_timeout_s
         self._relayed[seq] = _Relayed(ip, port, request.seq, request.nack, until)
-        ping = self._ping(request.node, seq)._replace(asked_by=request.source_node)
+        ping = self._ping(request.node, seq)._replace(requester=request.source_node)
         self._sending.send(request.ip, request.port, ping)
 
     def acked(self, seq: int, ip: int, now: float, payload: bytes = b"") -> None:
         """A ping was answered from an address: that of the member or of one that was asked."""
         probe = self._probes.get(seq)
-        if probe is not None and probe.ask_at is not None:
-            self._sending.ping_answered(probe.member.name, now - probe.since, payload)
+        if probe is not None and probe.relay_at is not None:
+            self._sending.ping_acked(probe.member.name, now - probe.since, payload)
         if probe is not None:
-            helper = self._who_answered(probe, ip)
+            helper = self._responder(probe, ip)
             self._table.heard(probe.member.name, probe.member.ip)
             if not helper:
                 self._succeed(seq, "", now)
             else:
-                names = [*probe.asked.values()]
+                names = [*probe.indirect.values()]
                 if not probe.helper or names.index(helper) < names.index(probe.helper):
                     probe.helper = helper
                 known = self._table.get(helper)
                 if known is not None and self._table.can_relay(known):
                     # The member's own answer, if there is one, has a shorter way.
-                    probe.until = min(probe.until, now + DIRECT_ANSWER_S)
+                    probe.until = min(probe.until, now + DIRECT_ACK_S)
         relayed = self._relayed.pop(seq, None)
         if relayed is not None:
             self._sending.send(relayed.ip, relayed.port, Ack(relayed.seq))
 
-    def _who_answered(self, probe: _Probe, ip: int) -> str:
+    def _responder(self, probe: _Probe, ip: int) -> str:
         """The member that was asked and has sent the answer, "" for the probed one itself."""
         relays = self._table.can_relay
-        if ip in probe.asked or ip == probe.member.ip or not relays(probe.member):
-            return probe.asked.get(ip, "")
+        if ip in probe.indirect or ip == probe.member.ip or not relays(probe.member):
+            return probe.indirect.get(ip, "")
         # Members outside the cluster are behind a gateway, so which of them it was cannot be seen.
-        members = map(self._table.get, probe.asked.values())
+        members = map(self._table.get, probe.indirect.values())
         return next((each.name for each in members if each and not relays(each)), "")
 
     def nacked(self, seq: int) -> None:
-        """Somebody who was asked heard nothing either."""
+        """An indirect ping got no response either."""
         if seq in self._probes:
             self._probes[seq].nacks += 1
 
@@ -174,7 +174,9 @@ class Prober:
         times = [self._next_at, *self._again_at.values()]
         times += [relayed.until for relayed in self._relayed.values()]
         for probe in self._probes.values():
-            times.append(probe.until if probe.ask_at is None else min(probe.ask_at, probe.until))
+            times.append(
+                probe.until if probe.relay_at is None else min(probe.relay_at, probe.until)
+            )
         return min(times)
 
     def handle_timer(self, now: float) -> None:
@@ -185,9 +187,9 @@ class Prober:
                 if relayed.nack:
                     self._sending.send(relayed.ip, relayed.port, Nack(relayed.seq))
         for seq, probe in list(self._probes.items()):
-            if probe.ask_at is not None and probe.ask_at <= now:
-                probe.ask_at = None
-                self._ask_others(seq, probe)
+            if probe.relay_at is not None and probe.relay_at <= now:
+                probe.relay_at = None
+                self._ping_indirectly(seq, probe)
             if probe.until <= now:
                 if probe.helper:
                     self._succeed(seq, probe.helper, now)
@@ -212,26 +214,26 @@ class Prober:
 
     def _start(self, member: MemberRecord, now: float, *, in_turn: bool) -> None:
         settings, seq = self._settings, self._next_seq()
-        # Lifeguard: who distrusts its own judgement waits longer before it asks, and suspects.
+        # Lifeguard: an unhealthy member waits longer before indirect pings and suspicion.
         patience = self._health.score + 1
         until = now + settings.probe_interval_s * patience
-        ask_at = now + (settings.probe_timeout_s if in_turn else QUICK_TIMEOUT_S) * patience
-        self._probes[seq] = _Probe(member, now, until, in_turn, ask_at)
+        relay_at = now + (settings.probe_timeout_s if in_turn else QUICK_TIMEOUT_S) * patience
+        self._probes[seq] = _Probe(member, now, until, in_turn, relay_at)
         if in_turn:
             self._next_at = until
         ping = self._ping(member.name, seq)
         if member.state is MemberState.SUSPECT:
-            # So it can refute at once.
+            # So it can refute immediately.
             accusation = Suspect(member.incarnation, member.name, self._table.own_name)
             self._sending.send(member.ip, member.port, ping, accusation)
         else:
             self._sending.send(member.ip, member.port, ping)
 
-    def _ask_others(self, seq: int, probe: _Probe) -> None:
+    def _ping_indirectly(self, seq: int, probe: _Probe) -> None:
         own, member = self._table.own, probe.member
         known = self._table.get(self.helpers.get(member.name, ""))
         helpers = self._table.choose_between(member.name, self._settings.indirect_probes)
-        probe.asked = {helper.ip: helper.name for helper in helpers}
+        probe.indirect = {helper.ip: helper.name for helper in helpers}
         for helper in helpers:
             request = IndirectPing(
                 seq, member.ip, member.port, member.name, True, own.ip, own.port, own.name
@@ -245,9 +247,9 @@ class Prober:
 
     def _succeed(self, seq: int, helper: str, now: float) -> None:
         probe = self._probes.pop(seq)
-        if probe.ask_at is not None:
-            # Who answers so late, or this member, hardly gets processor time: wait more next time.
-            if probe.in_turn and now - probe.since > (probe.ask_at - probe.since) / 2:
+        if probe.relay_at is not None:
+            # The target or this member is starved of CPU time: wait longer next time.
+            if probe.in_turn and now - probe.since > (probe.relay_at - probe.since) / 2:
                 self._health.worsen(1)
             else:
                 self._health.improve()
@@ -258,7 +260,7 @@ class Prober:
     def _fail(self, seq: int, now: float) -> None:
         probe = self._probes.pop(seq)
         member = probe.member
-        self._health.worsen(max(0, len(probe.asked) - probe.nacks) if probe.asked else 1)
+        self._health.worsen(max(0, len(probe.indirect) - probe.nacks) if probe.indirect else 1)
         if probe.in_turn:
             self._next_at = now
         self._set_helper(member.name, "", now)

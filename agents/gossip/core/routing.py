@@ -69,7 +69,7 @@ class PodRoutes:
     # -- what changes ------------------------------------------------------------------------------
 
     def update(self, member: MemberRecord) -> None:
-        """Take in what a member says of itself, or that it is gone."""
+        """Apply a member's record, or its removal."""
         name = member.name
         if member.state in GONE:
             self._invalid.pop(name, None)
@@ -118,7 +118,7 @@ class PodRoutes:
             self._set_direct(name)
             for other, helper in self._helpers.items():
                 if helper == name:
-                    self._reach_anew(other)
+                    self._reroute(other)
 
     def _disown(self, subnet: Prefix, name: str) -> None:
         owners = self._owners[subnet]
@@ -129,15 +129,15 @@ class PodRoutes:
             del self._owners[subnet]
 
     def set_helpers(self, helpers: Mapping[str, str]) -> None:
-        """Say which nodes reach others that this one does not reach itself."""
+        """Set which nodes reach others that this one does not reach itself."""
         if helpers == self._helpers:
             return
         before, self._helpers = self._helpers, dict(helpers)
         for name in before.keys() | self._helpers.keys():
             if before.get(name) != self._helpers.get(name):
-                self._reach_anew(name)
+                self._reroute(name)
 
-    def _reach_anew(self, name: str) -> None:
+    def _reroute(self, name: str) -> None:
         """The way to a node has changed."""
         if name in self._nodes:
             self._open.update(self._nodes[name][2])

@@ -1,7 +1,7 @@
-"""Time as a member counts it: only while its process runs.
+"""A member's clock, which advances only while its process runs.
 
-A process that got no processor for a while finds its timers expired and the answers to its pings
-unread.  If that time counted, it would suspect members that answered in time.
+A process that was starved of CPU time finds its timers expired and the responses to its pings
+unread.  If that time counted, it would suspect members that responded in time.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import math
 from typing import Final
 
 # Timers are often late by some milliseconds; by so much only if the process did not run.
-LATE_S: Final = 0.1
-# To read what has arrived meanwhile, before any timer counts as expired.
+STALL_S: Final = 0.1
+# To read what has arrived during a stall, before any timer counts as expired.
 READING_S: Final = 0.05
 # A timer is due although the sums of its time differ in the last digit.
 ROUNDING_S: Final = 1e-6
@@ -31,7 +31,7 @@ class RunningTime:
         if time < self._last:
             time = self._last
             self.missed_s = now - time
-        if time - self._timer > LATE_S:
+        if time - self._timer > STALL_S:
             # Shortly before the timer that should have woken the process.
             time = max(self._last, self._timer - READING_S)
             self.missed_s = now - time

@@ -24,7 +24,7 @@ class GossipSettings:
     gossip_members: int = 3
     transmit_multiplier: int = 4
     sync_interval_s: float = 30.0
-    # The dead are told news so long, that they are wrong about themselves too.
+    # Dead members receive gossip for this long, so that they can refute their death.
     gossip_to_dead_s: float = 30.0
     stream_timeout_s: float = 10.0
 

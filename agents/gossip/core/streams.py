@@ -1,4 +1,4 @@
-"""What members say over TCP: their whole state, long messages, and pings where UDP is stopped.
+"""Messages over TCP: full state, long messages, and pings where UDP is blocked.
 
 A stream has one message in each direction.  From the outside in: label, encryption, compression,
 message.  Source: hashicorp/memberlist, net.go.
@@ -17,9 +17,9 @@ from podwire.agents.gossip.core.messages import (
     MAX_META,
     SERF_VERSIONS,
     Ack,
+    ErrorResponse,
     MessageType,
     Ping,
-    Refusal,
     User,
     emit_message,
     parse_map,
@@ -60,7 +60,7 @@ class MemberState(enum.IntEnum):
 
 
 class MemberRecord(NamedTuple):
-    """One member, as all that know it tell of it."""
+    """One member's record in a state exchange."""
 
     name: str
     ip: int
@@ -79,7 +79,7 @@ class PushPull(NamedTuple):
     user_state: bytes = b""
 
 
-StreamMessage = PushPull | User | Ping | Ack | Refusal
+StreamMessage = PushPull | User | Ping | Ack | ErrorResponse
 
 _PUSH_PULL: Final = (number("Nodes", 32), number("UserStateLen", 32), truth("Join"))
 _USER: Final = (number("UserMsgLen", 32),)
@@ -135,15 +135,15 @@ class StreamReader:
 class _Input:
     """Octets and msgpack values in turn, from data that is still arriving."""
 
-    def __init__(self, whole: bytes | None = None) -> None:
+    def __init__(self, complete: bytes | None = None) -> None:
         # Nothing that is read here has a list in it.
         self._unpacker = msgpack.Unpacker(
             raw=True, max_buffer_size=MAX_STREAM, max_array_len=0, max_map_len=MAX_FIELDS
         )
         self._fed = bytearray()
-        self._is_whole = whole is not None
-        if whole is not None:
-            self.feed(whole)
+        self._is_complete = complete is not None
+        if complete is not None:
+            self.feed(complete)
 
     def feed(self, data: bytes) -> None:
         self._fed += data
@@ -180,7 +180,7 @@ class _Input:
                 raise GossipMessageError(f"not msgpack: {error or type(error).__name__}") from None
 
     def _more(self) -> Generator[None, None, None]:
-        if self._is_whole:
+        if self._is_complete:
             raise GossipMessageError("the encrypted or compressed data is truncated")
         yield
 
@@ -201,22 +201,22 @@ def _read(
             raise GossipMessageError("the stream is not encrypted, but this cluster has a key")
         length = yield from source.octets(_LENGTH_SIZE)
         sealed = yield from source.octets(int.from_bytes(length, "big"))
-        _refuse_more(source)
+        _reject_trailing(source)
         source = _Input(keys.open(sealed, first + length + label))
         first = yield from source.octets(1)
     elif first[0] == MessageType.ENCRYPTED:
         raise GossipMessageError("the stream is encrypted, but this cluster has no key")
     if first[0] == MessageType.COMPRESSED:
         fields = yield from source.value()
-        _refuse_more(source)
+        _reject_trailing(source)
         source = _Input(decompress(fields, MAX_STREAM))
         first = yield from source.octets(1)
     message = yield from _message(source, first[0])
-    _refuse_more(source)
+    _reject_trailing(source)
     return message
 
 
-def _refuse_more(source: _Input) -> None:
+def _reject_trailing(source: _Input) -> None:
     if source.left:
         raise GossipMessageError(f"{source.left} trailing bytes")
 

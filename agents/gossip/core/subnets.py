@@ -1,8 +1,8 @@
-"""Which subnets a node takes for its pods.
+"""Allocates the subnets of a node's pods.
 
-A node asks nobody: it takes the next free subnet when its own are full.  The subnets are shared out
-among the nodes by number, so nodes that do not hear of each other, as in a cluster that was cut in
-two, take different ones.  Only a node whose share is used up takes one of another's.
+Without coordination, a node takes the next free subnet when its own are full.  The subnets are
+divided among the nodes by number, so nodes that cannot communicate, as in a partition, take
+different ones.  Only a node whose share is exhausted takes a subnet from another node's share.
 """
 
 from __future__ import annotations

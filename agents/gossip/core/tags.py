@@ -1,9 +1,9 @@
-"""What a member says about itself: serf's tags, and in them where its pods are.
+"""A member's metadata: serf's tags, which also advertise its pod subnets.
 
-A member's Meta is ``ff`` and a msgpack map of texts; without ``ff`` it is only a role, as in the
+A member's Meta is ``ff`` and a msgpack map of strings; without ``ff`` it is only a role, as in the
 first versions of serf.  A node has these tags:
 
-- ``role``: ``node``, unless somebody changes it
+- ``role``: ``node``, unless a user changes it
 - ``addr``: its address in the emulated network, the next hop to its pods
 - ``podcidr``: the first subnet of its pods
 - ``blocks``: the others, all as long as the first; ``10.244.7.0,9.0,12.0`` leaves out the octets

@@ -125,7 +125,7 @@ async def _join(ctx: ShellContext, client: RpcClient, flags: Flags) -> int:
     return 0
 
 
-# Option → its command, and what is said before, after and if it fails.
+# Option → its command, and the messages before, after and on failure.
 _KEY_CHANGES: Final = {
     "install": (
         "Installing key on all members...",
@@ -247,13 +247,13 @@ async def _query(ctx: ShellContext, client: RpcClient, flags: Flags) -> int:
     await client.call("query", body, answers=False)
     if not is_json:
         ctx.out(f"Query '{name}' dispatched\n")
-    while (answer := await _next(client))["Type"] != "done":
-        sender = answer["From"]
-        if answer["Type"] == "ack":
+    while (response := await _next(client))["Type"] != "done":
+        sender = response["From"]
+        if response["Type"] == "ack":
             acks.append(sender)
             line = f"Ack from '{sender}'\n"
         else:
-            responses[sender] = answer["Payload"].decode("utf-8", "replace")
+            responses[sender] = response["Payload"].decode("utf-8", "replace")
             line = f"Response from '{sender}': {responses[sender].removesuffix(chr(10))}\n"
         if not is_json:
             ctx.out(line)
@@ -281,11 +281,11 @@ async def _reachability(ctx: ShellContext, client: RpcClient, flags: Flags) -> i
     await client.call("query", {"Name": PING, "RequestAck": True}, answers=False)
     ctx.out("Starting reachability test...\n")
     start = last = ctx.clock.monotonic()
-    while (answer := await _next(client))["Type"] != "done":
+    while (response := await _next(client))["Type"] != "done":
         if flags.is_set("verbose"):
-            ctx.out(f"\tAck from '{answer['From']}'\n")
-        if answer["From"] in missing:
-            missing.remove(answer["From"])
+            ctx.out(f"\tAck from '{response['From']}'\n")
+        if response["From"] in missing:
+            missing.remove(response["From"])
         last = ctx.clock.monotonic()
     if flags.is_set("verbose"):
         times = (

@@ -1,4 +1,4 @@
-"""The keys of a node: those of the cluster file, until members are told to change them."""
+"""A node's encryption keys: those of the cluster file, until a key command changes them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def generated_key(cluster_secret: str) -> bytes:
-    """The same key on all nodes of a cluster; nobody else knows it."""
+    """The same key on all nodes of a cluster; secret otherwise."""
     return hashlib.sha256(b"podwire gossip key\0" + cluster_secret.encode()).digest()
 
 
@@ -46,6 +46,6 @@ class KeyFile:
         return KeyRing([base64.b64decode(key) for key in self._configured], nonce)
 
     def save(self, keys: Sequence[bytes]) -> None:
-        """Keep keys that members were told to use."""
+        """Store the keys that a key command set."""
         texts = [base64.b64encode(key).decode() for key in keys]
         self._file.write(json.dumps({"configured": self._configured, "keys": texts}))

@@ -11,7 +11,7 @@ from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.events import (
     KeysChanged,
     MemberChanged,
-    MessageRefused,
+    MessageRejected,
     NameTaken,
     PathChanged,
     Refuted,
@@ -59,11 +59,11 @@ if TYPE_CHECKING:
 HOST_PORTS: Final[tuple[tuple[str, int], ...]] = (("tcp", PORT), ("udp", PORT))
 KEY_FILE: Final = "var/lib/gossip/keys.json"
 SUBNET_FILE: Final = "var/lib/gossip/subnet"
-# After a restart a node asks others whether its subnet is still free.  If nobody answers it is.
-ASK_OTHERS_S: Final = 1.0
-# Who is told that this node ends: members outside the cluster, and nodes.
-MAX_TOLD: Final = 32
-TOLD_NODES: Final = 3
+# After a restart a node checks that its subnet is still free; without a response it assumes so.
+PEER_CHECK_S: Final = 1.0
+# Who is notified when this node stops: members outside the cluster, and nodes.
+MAX_LEAVE: Final = 32
+LEAVE_NODES: Final = 3
 # The sockets get so long to send it.
 SENDING_S: Final = 0.02
 # The tunnel's packets are looked at when a probe wakes the process, but at least this often.
@@ -101,7 +101,7 @@ class GossipNode(NodeNetwork):
         if own is None:
             raise UsageError(f"node {config.name} is not in the cluster file")
         self._own = own
-        # The names of nodes with each emulated address: one, unless somebody claims another's.
+        # The names of nodes with each emulated address: one, unless a member claims another's.
         self._names: dict[str, list[str]] = {own.ip: [own.name]}
         for node in self._entries.values():
             self._names.setdefault(node.ip, []).append(node.name)
@@ -126,9 +126,9 @@ class GossipNode(NodeNetwork):
         others = planned_members(config.nodes, network.pod_cidr, network.subnet_len, versions)
         planned = others.pop(config.name)
         # It takes a subnet when it has heard of those of others.
-        self._asks_others = config.joins_later or bool(self._subnets.remembered())
-        if self._asks_others:
-            # Where their pods are may have changed: whatever they say is newer than this.
+        self._checks_peers = config.joins_later or bool(self._subnets.remembered())
+        if self._checks_peers:
+            # Where their pods are may have changed: any record they send is newer than this.
             others = {
                 name: record._replace(incarnation=0, meta=b"") for name, record in others.items()
             }
@@ -137,7 +137,7 @@ class GossipNode(NodeNetwork):
             planned.ip,
             rng=machine.env.rng,
             now=asyncio.get_running_loop().time(),
-            meta=self._tags(()) if self._asks_others else planned.meta,
+            meta=self._tags(()) if self._checks_peers else planned.meta,
             seeds=[(parse_ip(node.underlay), PORT) for node in config.nodes],
             settings=PROFILES[network.profile],
             versions=versions,
@@ -172,7 +172,7 @@ class GossipNode(NodeNetwork):
         self._routes = PodRoutes(config.name, network.pod_cidr, network.subnet_len)
         self._checking: asyncio.TimerHandle | None = None
         self._update: asyncio.Handle | None = None
-        self._is_informed = asyncio.Event()
+        self._has_state = asyncio.Event()
         self._notes = RateLimitedWarnings()
         self._running: asyncio.Task[None] | None = None
         # Why this node does not take part any more.
@@ -181,7 +181,7 @@ class GossipNode(NodeNetwork):
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Serve until cancelled."""
         self._dataplane.start()
-        if not self._entries or not self._asks_others:
+        if not self._entries or not self._checks_peers:
             self._subnets.start(self._now())
         self._directory.add(parse_ip(self._own.underlay), self._machine.config.ip)
         others = [*self._entries.values()]
@@ -213,12 +213,12 @@ class GossipNode(NodeNetwork):
                 self._directory.remove(parse_ip(node.ip))
 
     async def leave(self) -> None:
-        """Say goodbye, so that nobody takes this node for failed."""
+        """Announce leaving, so that no member considers this node failed."""
         members = self._member.members()
-        # All members that are no nodes of this cluster, and some nodes, which tell the others.
-        outside = [m for m in members if m.state is MemberState.ALIVE and not self._is_node(m)]
-        told = {m.name: m for m in (*outside[:MAX_TOLD], *self._member.choose(TOLD_NODES))}
-        self._member.say_goodbye(told.values(), now=self._now())
+        # All members that are no nodes of this cluster, and some nodes, which notify the others.
+        external = [m for m in members if m.state is MemberState.ALIVE and not self._is_node(m)]
+        targets = {m.name: m for m in (*external[:MAX_LEAVE], *self._member.choose(LEAVE_NODES))}
+        self._member.leave_now(targets.values(), now=self._now())
         self._daemon.update()
         await asyncio.sleep(SENDING_S)
 
@@ -269,8 +269,8 @@ class GossipNode(NodeNetwork):
         """Get a first subnet, and give back those that are empty."""
         if not self._subnets.current:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ASK_OTHERS_S):
-                    await self._is_informed.wait()
+                async with asyncio.timeout(PEER_CHECK_S):
+                    await self._has_state.wait()
             self._subnets.start(self._now())
         env.ready(f"pods get addresses from {self._subnets.current[0]}")
         while True:
@@ -278,9 +278,9 @@ class GossipNode(NodeNetwork):
             self._subnets.give_back(self._now())
 
     def _known_subnets(self) -> Known:
-        """The subnets of others; at the start only those that another member has told of."""
-        is_told = self._member.is_informed or self._subnets.current
-        return known_subnets(self._member.members() if is_told else (), self._own.name)
+        """The subnets of others; at the start only those that another member has reported."""
+        has_state = self._member.is_informed or self._subnets.current
+        return known_subnets(self._member.members() if has_state else (), self._own.name)
 
     def _tags(self, subnets: tuple[Prefix, ...], meta: bytes = b"") -> bytes:
         own = self._own
@@ -288,7 +288,7 @@ class GossipNode(NodeNetwork):
         return NodeTags(self._machine.config.ip, subnets, *ports).emit(parse_tags(meta))
 
     def _announce(self, subnets: tuple[Prefix, ...]) -> None:
-        """Tell others which subnets this node has; raises UsageError if they are too many."""
+        """Advertise this node's subnets; raises UsageError if they are too many."""
         meta = self._tags(subnets, self._member.own.meta)
         if len(meta) > MAX_META:
             raise UsageError(
@@ -306,7 +306,7 @@ class GossipNode(NodeNetwork):
         if self._serf is not None:
             self._serf.event(event)
         if self._member.is_informed:
-            self._is_informed.set()
+            self._has_state.set()
         match event:
             case MemberChanged(member, before, accuser):
                 if before is not member.state:
@@ -324,8 +324,8 @@ class GossipNode(NodeNetwork):
                     "uses"
                 )
                 self._note(name, f"{text}; rename one of them")
-            case MessageRefused(ip, port, reason):
-                # Programs of the host come from the gateway, each from a port of its own.
+            case MessageRejected(ip, port, reason):
+                # Programs of the host come from the gateway, each from a separate port.
                 sender = "a program on the host" if ip == self._machine.config.gateway else ""
                 sender = sender or f"{format_ip(ip)}:{port}"
                 self._note(format_ip(ip), f"rejected a message from {sender}: {reason}")
@@ -385,7 +385,7 @@ class GossipNode(NodeNetwork):
         for name in self._names.get(entry.ip, ()):
             if name != entry.name:
                 record = self._member.member(name)
-                # Before it is heard of, the cluster file says that it is there.
+                # Until its first message, the cluster file implies that it is alive.
                 if record is None or record.state in (MemberState.ALIVE, MemberState.SUSPECT):
                     return name
         return ""

@@ -1,4 +1,4 @@
-"""What nodes say of themselves when a cluster starts: all of them know it from the cluster file."""
+"""The nodes' initial member records, which every node derives from the cluster file."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Connects pods as Calico does, each with a veth and a route of its own."""
+"""Connects pods as Calico does, each with a dedicated veth and route."""
 
 from __future__ import annotations
 
@@ -74,17 +74,17 @@ class RoutedPods:
 
     def _range(self) -> dict[str, object]:
         """The first subnet with a free address; so the last ones become empty first."""
-        subnet = self._subnet_with_room()
+        subnet = self._subnet_with_space()
         if subnet is None:
             self.take_subnet()
-            subnet = self._subnet_with_room()
+            subnet = self._subnet_with_space()
         if subnet is None:
             raise CniError("no IP addresses available")
         # The first address is the node's, for its tunnel.
         gateway, last = format_ip(subnet.network), format_ip(subnet.broadcast)
         return {"ranges": [[{"subnet": str(subnet), "gateway": gateway, "rangeEnd": last}]]}
 
-    def _subnet_with_room(self) -> Prefix | None:
+    def _subnet_with_space(self) -> Prefix | None:
         free = (s for s in self.subnets if len(self.sandboxes_in(s)) < s.size - 1)
         return next(free, None)
 

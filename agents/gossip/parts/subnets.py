@@ -1,4 +1,4 @@
-"""The subnets of a node's own pods: taken when needed, given back when empty, left to others."""
+"""A node's pod subnets: allocated on demand, released when empty, or ceded to other nodes."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.parts.dataplane import Dataplane
     from podwire.agents.gossip.parts.pods import RoutedPods
 
-# How long status tells that pods had to move.
-TELL_MOVES_S: Final = 300.0
+# How long status reports that pods had to move.
+REPORT_MOVES_S: Final = 300.0
 
 
 class OwnSubnets:
     """The subnets of one node.
 
-    ``known`` returns those of others, ``announce`` tells others of a change, and ``renew_pods``
+    ``known`` returns those of others, ``announce`` advertises a change, and ``renew_pods``
     makes the kubelet give pods new sandboxes.
     """
 
@@ -54,7 +54,7 @@ class OwnSubnets:
         self._renew_pods = renew_pods
         # Since when subnets but the first have no pods.
         self._empty: dict[Prefix, float] = {}
-        # What happened to pods, and until when status tells it.
+        # What happened to pods, and until when status reports it.
         self._moves: dict[str, float] = {}
         # Why a subnet that another node has too was not left.
         self._stuck = ""
@@ -76,7 +76,7 @@ class OwnSubnets:
     def start(self, now: float) -> None:
         """Take the subnet from before a restart, or the first of the node's share.
 
-        No pods run yet, so a subnet that another node has taken meanwhile is left to it.
+        No pods run yet, so a subnet that another node has taken since is left to it.
         """
         known = self._known()
         before = self.remembered()
@@ -85,7 +85,7 @@ class OwnSubnets:
             if subnet not in free:
                 text = f"{subnet}, this node's previous subnet, now belongs to another node"
                 self._log.warning("%s", text)
-                self._moves[text] = now + TELL_MOVES_S
+                self._moves[text] = now + REPORT_MOVES_S
         if not free:
             first = self._plan.first
             chosen = first if first not in known.taken else self._choose(known)
@@ -96,7 +96,7 @@ class OwnSubnets:
         return self._plan.choose((*self.current, *own), known, self._rng)
 
     def _set(self, subnets: tuple[Prefix, ...]) -> None:
-        """Use these subnets; raises UsageError if they are too many to tell others."""
+        """Use these subnets; raises UsageError if they are too many to advertise."""
         self._announce(subnets)
         self._pods.subnets = subnets
         self._dataplane.set_subnets(subnets)
@@ -147,7 +147,7 @@ class OwnSubnets:
             text += f"; this node now has {new}"
         if moved:
             text += f"; pods that got new addresses: {len(moved)}"
-            self._moves[text] = now + TELL_MOVES_S
+            self._moves[text] = now + REPORT_MOVES_S
             self._renew_pods(moved)
         self._log.warning("%s", text)
 

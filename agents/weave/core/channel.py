@@ -92,7 +92,7 @@ class Peer(NamedTuple):
     """What this node knows of a peer.
 
     ``uid`` is random and new at each start of the peer.  It is 0 for a peer that others have named,
-    but that has told nothing of itself yet.  ``version`` grows with each change of the record.
+    but that has not sent its record yet.  ``version`` grows with each change of the record.
     """
 
     name: int
@@ -127,7 +127,7 @@ class ChannelSender(Protocol):
         """Send to all other peers."""
 
     def passes_on(self, origin: int) -> bool:
-        """True if somebody gets the broadcasts of ``origin`` from this peer."""
+        """True if any neighbour gets the broadcasts of ``origin`` from this peer."""
 
     def unicast(self, peer: int, data: bytes) -> bool:
         """Send to one peer; False if no way to it is known, and nothing was sent."""

@@ -1,6 +1,6 @@
 """Which Kubernetes Node each peer is, and who takes over the addresses of one whose Node is gone.
 
-As upstream does it, both stand in annotations of one ConfigMap, which has a new version for each
+As upstream, both are stored in annotations of one ConfigMap, which has a new version for each
 change: of several peers that want the addresses of the same one, only one can write its name.
 """
 
@@ -34,7 +34,7 @@ def nodes_of(annotations: Annotations) -> dict[str, str]:
 
 
 def add(annotations: Annotations, peer: str, cluster: Mapping[str, str]) -> dict[str, str]:
-    """A peer has started.  If somebody wanted its addresses, that is over.
+    """A peer has started.  Any claim on its addresses is cancelled.
 
     ``cluster`` has the Nodes of all peers that it knows.  Who makes the list writes all of them:
     one can own addresses, and be lost, before it has written anything itself.  In a list that is

@@ -1,4 +1,4 @@
-"""The texts of ``weave status``, made of the report as upstream's templates do."""
+"""The output of ``weave status``, rendered from the report like upstream's templates."""
 
 from __future__ import annotations
 

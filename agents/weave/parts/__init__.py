@@ -1,1 +1,1 @@
-"""What makes a pod network of the mesh and its addresses."""
+"""The Weave pod network, built on the mesh and its IPAM; may import other agents."""

@@ -39,7 +39,7 @@ weave expose        [<cidr>]
 weave reset         [--force]
       rmpeer        <peer_id> ...
 """
-# What upstream's script says if it cannot give this peer's addresses to others.
+# What upstream's script prints if it cannot give this peer's addresses to others.
 NOT_RUNNING: Final = """\
 ERROR: weave is not running; unable to remove from cluster.
 Re-launch weave before reset or use --force to override."""
@@ -48,7 +48,7 @@ TIMEOUT: Final = ClientTimeout(total=None, sock_connect=5)
 
 
 class _FailedError(Exception):
-    """The API has refused a request, with this text."""
+    """The API has rejected a request, with this message."""
 
 
 class _Client:

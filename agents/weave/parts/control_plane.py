@@ -1,4 +1,4 @@
-"""Weave in the control plane: what its pods may ask, as in its manifest."""
+"""Weave in the control plane: the RBAC rules of its pods, as in its manifest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The steps of ``podwire demo`` for Weave: the mesh, its addresses, and a way round a cut link."""
+"""``podwire demo`` for Weave: the mesh, its addresses, and a route around a failed link."""
 
 from __future__ import annotations
 

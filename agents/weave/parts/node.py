@@ -63,7 +63,7 @@ PORT_DEVICE: Final = "vethwe-bridge"
 STORE: Final = "var/lib/weave/addresses.json"
 # Changes of the vote on the first ring are collected for so long.
 COLLECT_S: Final = 0.02
-# Before a node asks again for an address of its own.
+# Delay before a node requests its own address again.
 RETRY_S: Final = 1.0
 # How long a node waits for the first words of a peer.
 HEAR_S: Final = 2.0
@@ -123,7 +123,7 @@ class WeaveNode(NodeNetwork):
         # Why the last connection with a peer ended.
         self._ended: dict[int, str] = {}
         # Why programs that are no nodes could not join.
-        self._refused = RateLimitedWarnings()
+        self._rejections = RateLimitedWarnings()
         # Set when the ring or an address has changed.
         self._changed = asyncio.Event()
         allocator = self._allocator = self._make_allocator()
@@ -132,7 +132,7 @@ class WeaveNode(NodeNetwork):
             self._mesh, machine.sockets, addresses, format_ip(config.ip), self._mesh_event
         )
         self._daemon.attach(self._dataplane.add_port(PORT_DEVICE))
-        self._addresses = Addresses(allocator, self._daemon.update, self._start_anew)
+        self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
         self._takeover = Takeover(
             self._name,
             {peer_name(node): _kubernetes_name(node, config) for node in config.nodes},
@@ -246,7 +246,7 @@ class WeaveNode(NodeNetwork):
                     connection = self._mesh.connections.get(peer_name(node))
                     if connection is not None:
                         connection.failed("removed", now=asyncio.get_running_loop().time())
-                    # Else it would be dialled for ever, and at what is nobody's address now.
+                    # Else it would be dialled for ever, and at an address that is now unassigned.
                     self._daemon.forget([node.ip])
                     self._node_addresses.remove(node.underlay, node.ip)
             self._nodes = tuple(node for node in self._nodes if node.name != lost.name)
@@ -258,7 +258,7 @@ class WeaveNode(NodeNetwork):
         with contextlib.suppress(PeerError):
             await self._takeover.leave()
 
-    def _start_anew(self, idents: Sequence[str]) -> None:
+    def _restart_ipam(self, idents: Sequence[str]) -> None:
         """Others own all addresses of this peer: it gave them away, or its Node was deleted."""
         if self._is_removed:
             return
@@ -322,7 +322,7 @@ class WeaveNode(NodeNetwork):
                 # The end that notices first closes the connection.
                 reason += " before it identified itself: the passwords may differ"
             text = f"no connection to {address.partition(':')[0]}: {reason}"
-            line = self._refused.add(host, text, asyncio.get_running_loop().time())
+            line = self._rejections.add(host, text, asyncio.get_running_loop().time())
             if line is not None:
                 self._env.log.warning("%s", line)
             return
@@ -338,10 +338,10 @@ class WeaveNode(NodeNetwork):
         await StackSite(runner, self._machine.sockets, None, API_PORT).start()
 
     async def _wait_for_others(self, heard: asyncio.Event) -> None:
-        """Wait for what others must say before this node gives addresses."""
+        """Wait for the peers' state before this node allocates addresses."""
         ring = self._allocator.ring
         if ring.entries:
-            # They may have taken over what this node owned when it ended.
+            # They may have taken over what this node owned when it stopped.
             is_alone = ring.peers() <= {self._name}
         elif self._network.joining == IN_ORDER and not self._machine.config.joins_later:
             await self._wait_for_turn()
@@ -421,7 +421,7 @@ class WeaveNode(NodeNetwork):
     def faults(self) -> Sequence[str]:
         """Nodes that are not reached directly, and a lack of addresses."""
         faults = [fault for node in self._nodes if (fault := self._fault_of(node))]
-        faults += self._refused.current(asyncio.get_running_loop().time())
+        faults += self._rejections.current(asyncio.get_running_loop().time())
         if self._allocator.conflict:
             faults.append(f"addresses: {self._allocator.conflict}")
         state = ipam_status(self.report()["IPAM"])

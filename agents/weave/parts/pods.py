@@ -58,7 +58,7 @@ class PodAddress(NamedTuple):
 def mac_of(ip: int) -> bytes:
     """The MAC address of a pod: all nodes share one segment, and keep it for half a minute.
 
-    So a pod that gets its address again after a crash of its node is reached at once.
+    So a pod that gets its address again after a crash of its node is reached immediately.
     """
     mac = bytearray(hashlib.sha256(ip.to_bytes(4, "big")).digest()[:6])
     mac[0] = mac[0] & 0xFE | 0x02

@@ -48,7 +48,7 @@ class End:
             address=THERE if opener else None,
             timers=self.timers,
             clock=lambda: self.now,
-            answer=lambda tag, message: self.answers.append((tag, message)),
+            reply=lambda tag, message: self.answers.append((tag, message)),
             on_established=lambda: self.events.append("established"),
             on_silent=lambda: self.events.append("silent"),
             on_output=lambda link: None,
@@ -113,7 +113,7 @@ def test_heartbeats_establish_a_connection_and_their_absence_ends_it() -> None:
     far.link.receive_datagram(heartbeat, HERE)
     assert (far.link.address, far.answers) == (HERE, [(ESTABLISHED, b"")])
     assert len(far.link.take_datagrams()) == 1
-    near.link.receive_answer(ESTABLISHED, b"")
+    near.link.receive_reply(ESTABLISHED, b"")
     assert (near.events, near.link.is_established) == (["established"], True)
     # Only the first heartbeat is answered.  The neighbour may have moved.
     far.link.receive_datagram(heartbeat, ("10.0.0.3", 6783))
@@ -143,10 +143,10 @@ def test_tests_of_size_are_answered() -> None:
 def test_the_mtu_is_the_nics_if_that_size_arrives(key: bytes | None, mtu: int) -> None:
     near, far = pair(key)
     near.link.start()
-    near.link.receive_answer(ESTABLISHED, b"")
+    near.link.receive_reply(ESTABLISHED, b"")
     far.link.receive_datagram(near.link.take_datagrams()[-1], HERE)
     assert far.answers == [(SIZE_ARRIVES, mtu.to_bytes(2, "big"))]
-    near.link.receive_answer(*far.answers[0])
+    near.link.receive_reply(*far.answers[0])
     assert near.link.mtu == mtu
     near.advance(9.0)
     assert near.link.take_datagrams() == []
@@ -155,13 +155,13 @@ def test_the_mtu_is_the_nics_if_that_size_arrives(key: bytes | None, mtu: int) -
 def test_the_largest_size_that_arrives_is_found() -> None:
     near, _ = pair()
     near.link.start()
-    near.link.receive_answer(ESTABLISHED, b"")
+    near.link.receive_reply(ESTABLISHED, b"")
     for _ in range(1000):
         for datagram in near.link.take_datagrams():
             assert len(datagram) + 28 <= 1500
             size = len(datagram) - 6 - 14 - 14
             if len(datagram) > 100 and size <= 1000:
-                near.link.receive_answer(SIZE_ARRIVES, size.to_bytes(2, "big"))
+                near.link.receive_reply(SIZE_ARRIVES, size.to_bytes(2, "big"))
         near.advance(near.now + 0.05)
     assert near.link.mtu == 1000
     assert MIN_MTU < 1000

@@ -8,7 +8,7 @@ from podwire.agents.gossip.core.events import (
     KeysChanged,
     MemberChanged,
     MemberForgotten,
-    MessageRefused,
+    MessageRejected,
     NameTaken,
     PathChanged,
     QueryReceived,
@@ -45,7 +45,7 @@ def log_line(event: Event, address_of: Callable[[MemberRecord], int]) -> tuple[s
         case NameTaken(name, ip, port, (other_ip, other_port)):
             both = f"{format_ip(ip)}:{port} and {format_ip(other_ip)}:{other_port}"
             return "WARN", f"serf: Name conflict for '{name}' both {both} are claiming"
-        case MessageRefused(ip, port, reason):
+        case MessageRejected(ip, port, reason):
             return "ERR", f"memberlist: {reason} from={format_ip(ip)}:{port}"
         case UserEventReceived(name):
             return "INFO", f"agent: Received event: user-event: {name}"

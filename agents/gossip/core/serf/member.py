@@ -1,8 +1,8 @@
-"""A member as serf's agents are: it takes part in their events, queries and coordinates.
+"""A member compatible with serf's agents: it takes part in their events, queries and coordinates.
 
 Theory of operation.  Every message has a time of a Lamport clock.  A member handles each once and
 passes it on, so all get it.  Recent events are also in the state that members exchange, for those
-that missed one.  Before a member leaves it says so (Leave); without that serf takes it for failed.
+that missed one.  Before a member leaves it broadcasts Leave; otherwise serf considers it failed.
 Source: hashicorp/serf, serf/serf.go and delegate.go.
 """
 
@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.errors import GossipMessageError
-from podwire.agents.gossip.core.events import MessageRefused, UserEventReceived
+from podwire.agents.gossip.core.events import MessageRejected, UserEventReceived
 from podwire.agents.gossip.core.membership import Membership
 from podwire.agents.gossip.core.messages import User, emit_message
 from podwire.agents.gossip.core.serf.clock import LamportClock
@@ -56,7 +56,7 @@ class SerfMember(Membership):
         self._known: dict[str, Coordinate] = {}
         self._status_times: dict[str, int] = {}
         self._recent_events: dict[UserEvent, None] = {}
-        # Live members that have said they leave.
+        # Live members that have announced that they are leaving.
         self._leaving: set[str] = set()
         self._goodbye = b""
         self._has_joined = False
@@ -73,7 +73,7 @@ class SerfMember(Membership):
     # -- what is known -----------------------------------------------------------------------------
 
     def coordinate(self, name: str) -> Coordinate | None:
-        """The network coordinate of a member, None if it has told none yet."""
+        """The network coordinate of a member, None if it has sent none yet."""
         return self._coordinates.own if name == self.own.name else self._known.get(name)
 
     def counters(self) -> dict[str, int]:
@@ -82,8 +82,8 @@ class SerfMember(Membership):
             "member_time": self._clock.time,
             "event_time": self._event_clock.time,
             "query_time": self._queries.clock.time,
-            "intent_queue": len(self._news),
-            "event_queue": len(self._user_news),
+            "intent_queue": len(self._updates),
+            "event_queue": len(self._user_updates),
             "query_queue": 0,
             "coordinate_resets": 0,
         }
@@ -131,7 +131,7 @@ class SerfMember(Membership):
             timeout_s=timeout_s,
         )
 
-    def answer_query(self, ident: int, payload: bytes, *, now: float) -> None:
+    def respond_to_query(self, ident: int, payload: bytes, *, now: float) -> None:
         """Answer the QueryReceived whose key ends in ``ident``.
 
         Raises UsageError if it is forgotten, was answered or is too old.
@@ -144,7 +144,7 @@ class SerfMember(Membership):
         self._handle_leave(leave, emit_serf(leave))
 
     def leave(self, *, now: float) -> None:
-        """Say goodbye; ``has_left`` once enough others were told."""
+        """Announce leaving; ``has_left`` once enough members were notified."""
         self._goodbye = emit_serf(Leave(self._clock.next(), self.own.name))
         self.broadcast(self._goodbye)
         super().leave(now=now)
@@ -158,13 +158,13 @@ class SerfMember(Membership):
         try:
             message = parse_serf(payload)
         except GossipMessageError as error:
-            self._events.append(MessageRefused(0, 0, str(error)))
+            self._events.append(MessageRejected(0, 0, str(error)))
             return
         match message:
             case UserEvent():
                 self._handle_event(message)
             case Join(time, node):
-                if self._is_news_of(node, time):
+                if self._is_newer(node, time):
                     self._leaving.discard(node)
                     self.broadcast(payload)
             case Leave():
@@ -180,7 +180,7 @@ class SerfMember(Membership):
 
     def _handle_event(self, event: UserEvent) -> None:
         self._event_clock.witness(event.time)
-        # In a state serf does not say whether events may be combined.
+        # In a state serf does not record whether events may be combined.
         key = event._replace(coalesce=True)
         is_old = event.time + REMEMBERED < self._event_clock.time
         if is_old or key in self._recent_events:
@@ -191,7 +191,7 @@ class SerfMember(Membership):
         )
         self.broadcast(emit_serf(event))
 
-    def _is_news_of(self, node: str, time: int) -> bool:
+    def _is_newer(self, node: str, time: int) -> bool:
         """True for the newest intent of a member, which is remembered."""
         self._clock.witness(time)
         if self.member(node) is None or time <= self._status_times.get(node, 0):
@@ -201,11 +201,11 @@ class SerfMember(Membership):
 
     def _handle_leave(self, leave: Leave, payload: bytes) -> None:
         node = leave.node
-        if not self._is_news_of(node, leave.time):
+        if not self._is_newer(node, leave.time):
             return
         if node == self.own.name:
             if not self._table.is_leaving:
-                # Somebody has given this member up.
+                # A peer has marked this member as gone.
                 self._announce()
             return
         self._leaving.add(node)
@@ -220,23 +220,23 @@ class SerfMember(Membership):
         self.broadcast(emit_serf(Join(time, self.own.name)))
 
     def broadcast(self, payload: bytes) -> None:
-        """Tell all members a message of serf."""
+        """Broadcast a serf message."""
         self._broadcasts += 1
-        self._user_news.put(str(self._broadcasts % REMEMBERED), emit_message(User(payload)))
+        self._user_updates.put(str(self._broadcasts % REMEMBERED), emit_message(User(payload)))
 
     # -- coordinates -------------------------------------------------------------------------------
 
     def _ack_payload(self) -> bytes:
         return self._coordinates.own.emit()
 
-    def ping_answered(self, name: str, round_trip_s: float, payload: bytes) -> None:
+    def ping_acked(self, name: str, round_trip_s: float, payload: bytes) -> None:
         """Learn where a member is."""
         if not payload:
             return
         try:
             other = self._known[name] = Coordinate.parse(payload)
         except GossipMessageError as error:
-            self._events.append(MessageRefused(0, 0, f"{name}: {error}"))
+            self._events.append(MessageRejected(0, 0, f"{name}: {error}"))
             return
         self._coordinates.update(name, other, round_trip_s)
 
@@ -260,7 +260,7 @@ class SerfMember(Membership):
         try:
             state = parse_state(data)
         except GossipMessageError as error:
-            self._events.append(MessageRefused(0, 0, str(error)))
+            self._events.append(MessageRejected(0, 0, str(error)))
             return
         self._clock.witness(state.time - 1)
         self._event_clock.witness(state.event_time - 1)
@@ -271,7 +271,7 @@ class SerfMember(Membership):
             if name in state.left:
                 leave = Leave(time, name)
                 self._handle_leave(leave, emit_serf(leave))
-            elif self._is_news_of(name, time):
+            elif self._is_newer(name, time):
                 self._leaving.discard(name)
         for event in state.events:
             if is_joining:

@@ -202,13 +202,13 @@ _TYPES: Final[dict[int, Any]] = {
         (truth("Result"), text("Message", MAX_QUERY), _texts("Keys"), text("PrimaryKey")),
     ),
 }
-# A relayed message follows after the map that says where it goes.
+# A relayed message follows after the map that names its destination.
 _DESTINATION: Final = (address("IP"), number("Port", 16))
 
 SerfMessage = (
     Leave | Join | UserEvent | Query | QueryResponse | Known | KeyRequest | KeyResponse | Relay
 )
-_MESSAGES: Final = MessageTable[SerfMessage](_TYPES, news=(SerfType.LEAVE, SerfType.JOIN))
+_MESSAGES: Final = MessageTable[SerfMessage](_TYPES, updates=(SerfType.LEAVE, SerfType.JOIN))
 
 
 def parse_serf(data: bytes) -> SerfMessage | None:

@@ -1,9 +1,9 @@
-"""serf's queries: questions to all members, and answers that come straight back.
+"""serf's queries: requests to all members, with responses sent directly to the origin.
 
-A member answers queries of serf itself, whose names begin with ``_serf_``: whether it is there,
-where a member is whose name two claim, and which keys it has.  With a relay factor an answer also
-goes through other members, in case the direct way loses it; the one who asked counts each once.
-Source: hashicorp/serf, serf/query.go and internal_query.go.
+A member handles serf's internal queries, whose names begin with ``_serf_``: ping, name conflict
+resolution and key management.  With a relay factor a response is also sent through other members,
+in case the direct path loses it; the origin counts each once.  Source: hashicorp/serf,
+serf/query.go and internal_query.go.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents.gossip.core.errors import GossipMessageError
-from podwire.agents.gossip.core.events import KeysChanged, QueryAnswered, QueryReceived
+from podwire.agents.gossip.core.events import KeysChanged, QueryReceived, QueryResponded
 from podwire.agents.gossip.core.messages import User
 from podwire.agents.gossip.core.msgpack_fields import pack, unpack
 from podwire.agents.gossip.core.serf.clock import LamportClock
@@ -83,7 +83,7 @@ class QueryMember(Protocol):
 
 @dataclass(slots=True)
 class _Received:
-    """A query of somebody, and whether this member has answered it."""
+    """A received query, and whether this member has responded."""
 
     query: Query
     until: float
@@ -168,7 +168,7 @@ class Queries:
         heard = own.acks if is_ack else own.answers
         if response.sender not in heard:
             heard.add(response.sender)
-            self._events.append(QueryAnswered(key, response.sender, response.payload, is_ack))
+            self._events.append(QueryResponded(key, response.sender, response.payload, is_ack))
 
     # -- answering ---------------------------------------------------------------------------------
 
@@ -183,7 +183,7 @@ class Queries:
             del self._received[next(iter(self._received))]
         if not query.flags & NO_BROADCAST:
             self._member.broadcast(payload)
-        if not self._is_asked(query.filters):
+        if not self._is_addressed(query.filters):
             return
         if query.flags & WANTS_ACK:
             self._respond(query, QueryResponse(*key, self._member.own.name, ACK))
@@ -252,7 +252,7 @@ class Queries:
         self._events.append(KeysChanged(self._keys.keys))
         return KeyResponse(True)
 
-    def _is_asked(self, filters: Iterable[bytes]) -> bool:
+    def _is_addressed(self, filters: Iterable[bytes]) -> bool:
         """True if all filters let this member answer."""
         own = self._member.own
         tags = parse_tags(own.meta)
@@ -282,7 +282,7 @@ class NameVote:
 
     def receive(self, event: Event) -> None:
         """Count an answer to the question."""
-        if not isinstance(event, QueryAnswered) or event.key != self._key or event.is_ack:
+        if not isinstance(event, QueryResponded) or event.key != self._key or event.is_ack:
             return
         try:
             known = parse_serf(event.payload)

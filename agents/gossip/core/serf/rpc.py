@@ -1,8 +1,8 @@
-"""serf's RPC: what its command line asks an agent, msgpack maps over TCP.
+"""serf's RPC: requests of its command line to an agent, msgpack maps over TCP.
 
-A request is {Command, Seq} and, for most commands, a map of its arguments.  The answer is
-{Seq, Error} and for some a map.  ``stream`` and ``query`` go on sending with the Seq of their
-request.  Source: hashicorp/serf, cmd/serf/command/agent/ipc.go.
+A request is {Command, Seq} and, for most commands, a map of its arguments.  The response is {Seq,
+Error} and for some a map.  ``stream`` and ``query`` keep sending with the Seq of their request.
+Source: hashicorp/serf, cmd/serf/command/agent/ipc.go.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from podwire.agents.gossip.core.errors import GossipMessageError
 from podwire.agents.gossip.core.events import (
     MemberChanged,
     MemberForgotten,
-    QueryAnswered,
     QueryReceived,
+    QueryResponded,
     UserEventReceived,
 )
 from podwire.agents.gossip.core.member import GONE
@@ -76,7 +76,7 @@ LEVELS: Final = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
 
 
 class RpcError(PodwireError):
-    """What a client is told; the texts are serf's."""
+    """An error for a client; the messages are serf's."""
 
 
 class _Join(NamedTuple):
@@ -86,7 +86,7 @@ class _Join(NamedTuple):
 
 
 @dataclass(slots=True)
-class _KeyAnswers:
+class _KeyResponses:
     """What members have answered to a question about keys, of ``expected`` that were asked."""
 
     seq: int
@@ -130,7 +130,7 @@ class RpcSession:
     """One client.
 
     ``address_of`` gives the address that a member is shown with, ``real`` that at which a member
-    is to be joined.  ``runtime`` is what ``serf info`` tells of the process.
+    is to be joined.  ``runtime`` is what ``serf info`` reports about the process.
     """
 
     def __init__(
@@ -157,7 +157,7 @@ class RpcSession:
         # By the key of their answers: the Seq and until when they may come.
         self._queries: dict[tuple[int, int], tuple[int, float]] = {}
         self._joins: list[_Join] = []
-        self._keys: dict[tuple[int, int], _KeyAnswers] = {}
+        self._keys: dict[tuple[int, int], _KeyResponses] = {}
 
     # -- the connection ----------------------------------------------------------------------------
 
@@ -184,10 +184,10 @@ class RpcSession:
             if until <= now:
                 del self._queries[key]
                 self._send(seq, {"Type": "done", "From": "", "Payload": b""})
-        for key, asked in list(self._keys.items()):
-            if asked.until <= now or asked.answers >= asked.expected:
+        for key, pending in list(self._keys.items()):
+            if pending.until <= now or pending.answers >= pending.expected:
                 del self._keys[key]
-                self._send(asked.seq, asked.body(), error=asked.error)
+                self._send(pending.seq, pending.body(), error=pending.error)
         for join in list(self._joins):
             if now >= join.until or all(exchange.is_done for exchange in join.exchanges):
                 self._joins.remove(join)
@@ -261,7 +261,7 @@ class RpcSession:
                 self._query(seq, args, now)
                 return None
             case "respond":
-                member.answer_query(args["ID"], _octets(args.get("Payload")), now=now)
+                member.respond_to_query(args["ID"], _octets(args.get("Payload")), now=now)
                 return ()
             case "stream":
                 self._stream(seq, args["Type"])
@@ -287,12 +287,12 @@ class RpcSession:
             case "get-coordinate":
                 return (self._coordinate(args["Node"]),)
             case _ if command in _KEYS:
-                self._ask_keys(command, seq, args, now)
+                self._query_keys(command, seq, args, now)
                 return None
             case _:
                 raise RpcError("Unsupported command")
 
-    def _ask_keys(self, command: str, seq: int, args: Mapping[str, Any], now: float) -> None:
+    def _query_keys(self, command: str, seq: int, args: Mapping[str, Any], now: float) -> None:
         """Ask all members for their keys, or to change them."""
         try:
             key = base64.b64decode(args.get("Key") or "", validate=True)
@@ -302,8 +302,8 @@ class RpcSession:
             raise RpcError(f"more than {MAX_STREAMS} concurrent queries")
         expected = len(live_members(self._member.members()))
         payload = emit_serf(KeyRequest(key))
-        asked, timeout_s = self._member.send_query(f"{INTERNAL}{command}", payload, now=now)
-        self._keys[asked] = _KeyAnswers(seq, now + timeout_s, expected)
+        query_key, timeout_s = self._member.send_query(f"{INTERNAL}{command}", payload, now=now)
+        self._keys[query_key] = _KeyResponses(seq, now + timeout_s, expected)
 
     def _set_tags(self, tags: Mapping[str, str], deleted: Collection[str]) -> None:
         for name in (*tags, *deleted):
@@ -403,25 +403,25 @@ class RpcSession:
     # -- what happens ------------------------------------------------------------------------------
 
     def event(self, event: Event) -> None:
-        """Tell the client what it has asked for."""
+        """Send the client an event that it subscribed to."""
         match event:
             case MemberChanged(record, before):
                 kind = MEMBER_EVENTS.get(record.state, "")
                 if record.state is before:
                     kind = "member-update"
                 if kind and (before is not MemberState.SUSPECT or record.state in GONE):
-                    self._tell(kind, {"Event": kind, "Members": [self._row(record)]})
+                    self._push(kind, {"Event": kind, "Members": [self._row(record)]})
             case UserEventReceived(name, payload, time, coalesce):
                 value = {"Event": "user", "LTime": time, "Name": name, "Payload": payload}
-                self._tell(f"user:{name}", {**value, "Coalesce": coalesce})
+                self._push(f"user:{name}", {**value, "Coalesce": coalesce})
             case QueryReceived((time, ident), name, payload):
                 value = {"Event": "query", "ID": ident, "LTime": time, "Name": name}
-                self._tell(f"query:{name}", {**value, "Payload": payload})
+                self._push(f"query:{name}", {**value, "Payload": payload})
             case MemberForgotten(record):
-                self._tell("member-reap", {"Event": "member-reap", "Members": [self._row(record)]})
-            case QueryAnswered(key, sender, payload) if key in self._keys:
+                self._push("member-reap", {"Event": "member-reap", "Members": [self._row(record)]})
+            case QueryResponded(key, sender, payload) if key in self._keys:
                 self._keys[key].take(sender, payload)
-            case QueryAnswered(key, sender, payload, is_ack) if key in self._queries:
+            case QueryResponded(key, sender, payload, is_ack) if key in self._queries:
                 kind = "ack" if is_ack else "response"
                 body = {"Type": kind, "From": sender, "Payload": payload}
                 self._send(self._queries[key][0], body)
@@ -429,11 +429,11 @@ class RpcSession:
                 pass
 
     def log(self, level: str, line: str) -> None:
-        """Tell a client that monitors the agent."""
+        """Send a log line to a client that monitors the agent."""
         if self._monitor is not None and level in self._monitor[1]:
             self._send(self._monitor[0], {"Log": line})
 
-    def _tell(self, kind: str, value: Mapping[str, Any]) -> None:
+    def _push(self, kind: str, value: Mapping[str, Any]) -> None:
         for seq, wanted in self._streams.items():
             if {"*", kind, kind.partition(":")[0]} & {*wanted}:
                 self._send(seq, value)

@@ -1,6 +1,6 @@
-"""Go's encoding/gob, as far as the mesh uses it: numbers, text, octets, slices, maps and structs.
+"""Go's encoding/gob, as far as the mesh uses it: numbers, strings, bytes, slices, maps and structs.
 
-A stream is a row of messages.  Some define a type by its structure, the others have a value::
+A stream is a sequence of messages.  Some define a type by its structure, the others have a value::
 
     data = encode((STRING, "topology"), (UINT, 0x99))
     decoder = Decoder(data)

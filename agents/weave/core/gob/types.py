@@ -1,4 +1,4 @@
-"""Types of this program: how their values are written, and read from what others call it."""
+"""Local gob types: how their values are encoded, and decoded from the sender's types."""
 
 from __future__ import annotations
 

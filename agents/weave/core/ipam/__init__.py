@@ -1,1 +1,1 @@
-"""Addresses without a master: the ring, the vote on the first one, and who has which address."""
+"""Leaderless IPAM: the ring, consensus on the initial ring, and address ownership."""

@@ -1,7 +1,7 @@
-"""Gives addresses to containers, and ranges to peers: the channel ``IPallocation``.
+"""Allocates addresses to containers, and ranges to peers: the channel ``IPallocation``.
 
-What cannot be answered at once waits for a ring, for a vote or for a peer, and is tried again when
-a ring arrives and every 5 s.  Answers are given by a function that the caller passes.
+A request that cannot be served immediately waits for a ring, a vote or a peer, and is retried when
+a ring arrives and every 5 s.  Results are delivered to the caller's callback.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.weave.core.channel import ChannelSender
     from podwire.agents.weave.core.ipam.messages import NodeClaims, RingState
-    from podwire.agents.weave.core.ipam.requests import Answer
+    from podwire.agents.weave.core.ipam.requests import ResultCallback
 
 CHANNEL: Final = "IPallocation"
 # How often to try again what waits.
@@ -47,7 +47,7 @@ MAX_WAITING: Final = 1024
 MAX_CLAIM_TRIES: Final = 5
 # Nicknames to remember, beyond those of peers with addresses.
 MAX_NICKNAMES: Final = 4096
-# Containers without an identity of their own are known by their address.
+# Containers without an ID are known by their address.
 ANONYMOUS: Final = "_"
 
 R = TypeVar("R", bound=Request)
@@ -73,7 +73,7 @@ class Allocator(Holdings):
 
         ``save`` stores a text, and ``stored`` is the last one.  Raises UsageError if that is
         damaged, or of another peer or range.  ``soon`` calls a function within moments: what
-        changes in the vote meanwhile is told once.
+        changes in the vote until then is sent once.
         """
         super().__init__()
         self.pool = pool
@@ -93,11 +93,11 @@ class Allocator(Holdings):
         self.waiting: list[Allocation] = []
         self.claims: list[Claim] = []
         self._primes: list[Request] = []
-        # Ranges that an owner was asked for, until it gives something, refuses, or is late.
-        self._asked: set[AddressRange] = set()
+        # Ranges requested from an owner, until it donates, denies the request, or times out.
+        self._requested: set[AddressRange] = set()
         self._on_heard: list[Callable[[], None]] = []
         # Peers without a ring that have just been sent one.
-        self._answered: set[int] = set()
+        self._responded: set[int] = set()
         self._saved: Stored | None = None
         if stored is not None:
             self._restore(parse_stored(stored, node.name, self._range), quorum)
@@ -125,10 +125,10 @@ class Allocator(Holdings):
         self,
         ident: str,
         subnet: Prefix,
-        answer: Answer,
+        callback: ResultCallback,
     ) -> Allocation:
         """Give ``ident`` an address in a subnet, unless it has one; ``lookup`` then has it."""
-        request = Allocation(ident, answer, "Allocate", subnet)
+        request = Allocation(ident, callback, "Allocate", subnet)
         self._begin(request, self.waiting, self._try_allocation)
         return request
 
@@ -136,22 +136,22 @@ class Allocator(Holdings):
         self,
         ident: str,
         address: Address,
-        answer: Answer,
+        callback: ResultCallback,
         *,
         later: bool = False,
     ) -> Claim:
-        """Give ``ident`` this address; with ``later`` it is told yes before the owner agrees."""
-        request = Claim(ident, answer, "Claim", address, later)
+        """Give ``ident`` this address; with ``later`` it succeeds before the owner agrees."""
+        request = Claim(ident, callback, "Claim", address, later)
         self._begin(request, self.claims, self._try_claim)
         return request
 
     def can_give(self, ip: int) -> bool:
-        """Whether a claim of this address would succeed at once."""
+        """Whether a claim of this address would succeed immediately."""
         return self.ring.owner(ip) == self._node.name and self.holder(ip) is None
 
-    def prime(self, answer: Answer) -> Request:
+    def prime(self, callback: ResultCallback) -> Request:
         """Answer as soon as there is a ring."""
-        request = Request("", answer, "Prime")
+        request = Request("", callback, "Prime")
         self._begin(request, self._primes, self._try_prime)
         return request
 
@@ -211,13 +211,13 @@ class Allocator(Holdings):
         ip = self.space.lowest_free(AddressRange(subnet.network + 1, subnet.broadcast))
         wanted = AddressRange(subnet.network, subnet.broadcast + 1)
         if ip is not None:
-            self._asked.discard(wanted)
+            self._requested.discard(wanted)
             self._grant(request, Address(ip, subnet.length))
             return True
-        if wanted not in self._asked:
+        if wanted not in self._requested:
             for donor in self.ring.donors(wanted, self._rng):
                 if self._send(donor, UnicastKind.SPACE_REQUEST, emit_range(wanted)):
-                    self._asked.add(wanted)
+                    self._requested.add(wanted)
                     break
         return False
 
@@ -225,7 +225,7 @@ class Allocator(Holdings):
         ip = request.address.ip
         holder = self.holder(ip)
         if ip not in self.pool:
-            # Its owner is somebody else, who is trusted to know what to do with it.
+            # Its owner is another peer, which is trusted to know what to do with it.
             if holder not in (None, request.ident):
                 request.finish(AddressError(f"address {format_ip(ip)} already in use by {holder}"))
             elif holder is None:
@@ -244,7 +244,7 @@ class Allocator(Holdings):
             request.finish(None if request.later else error)
             return not request.later
         if owner == self._node.name:
-            self._asked.discard(wanted)
+            self._requested.discard(wanted)
             if holder is None:
                 self._grant(request, request.address)
             elif holder == request.ident:
@@ -254,9 +254,9 @@ class Allocator(Holdings):
                     AddressError(f"address {format_ip(ip)} is already owned by {holder}")
                 )
             return True
-        if wanted not in self._asked:
+        if wanted not in self._requested:
             if self._send(owner, UnicastKind.SPACE_REQUEST, emit_range(wanted)):
-                self._asked.add(wanted)
+                self._requested.add(wanted)
             else:
                 request.tries += 1
                 if request.tries > MAX_CLAIM_TRIES:
@@ -290,7 +290,7 @@ class Allocator(Holdings):
 
     @property
     def is_voting(self) -> bool:
-        """True while somebody here waits for the first ring."""
+        """True while a local request waits for the first ring."""
         return self._first.is_wanted
 
     @property
@@ -303,8 +303,8 @@ class Allocator(Holdings):
         if not self.has_ring:
             self._first.want()
 
-    def tell_claims(self, peer: int, claims: Mapping[NodeId, NodeClaims]) -> bool:
-        """See ``first_ring.Owner``; what is told is on the disk by then."""
+    def send_claims(self, peer: int, claims: Mapping[NodeId, NodeClaims]) -> bool:
+        """See ``first_ring.Owner``; what is sent is on the disk by then."""
         self._store()
         names = {self._node.name: self.nicknames[self._node.name]}
         state = GossipState(int(self._wall_time()), names, claims, None)
@@ -339,8 +339,8 @@ class Allocator(Holdings):
 
         Call it every RETRY_S.
         """
-        self._asked.clear()
-        self._answered.clear()
+        self._requested.clear()
+        self._responded.clear()
         if self.is_voting:
             self._first.propose()
         if not self.is_voting:
@@ -353,7 +353,7 @@ class Allocator(Holdings):
         return self._mesh.unicast(peer, bytes([kind]) + rest)
 
     def announce(self) -> None:
-        """Tell all peers of a change, which is on the disk by then."""
+        """Broadcast a change, which is on the disk by then."""
         self._store()
         self._mesh.broadcast(self.full_state())
 
@@ -368,7 +368,7 @@ class Allocator(Holdings):
         return newer
 
     def merge_gossip(self, data: bytes, *, now: float) -> None:
-        """Take in a neighbour's state; peers tell their own, so nothing is passed on."""
+        """Merge a neighbour's state; peers send their own, so nothing is relayed."""
         self._learn(None, data)
 
     def merge_broadcast(self, sender: int, data: bytes, *, now: float) -> bytes | None:
@@ -379,22 +379,22 @@ class Allocator(Holdings):
         return self._payloads.to_pass_on(self.full_state())
 
     def receive_unicast(self, sender: int, data: bytes, *, now: float) -> None:
-        """Take in a request for space, its refusal, or a ring."""
+        """Handle a request for space, its denial, or a ring."""
         try:
             kind = UnicastKind(data[0])
-            asked = None if kind is UnicastKind.RING_UPDATE else parse_range(data[1:])
+            requested = None if kind is UnicastKind.RING_UPDATE else parse_range(data[1:])
         except (IndexError, ValueError):
             raise MeshError(f"IPallocation: unknown message {data[:1].hex()!r}") from None
         except GobError as error:
             raise MeshError(f"IPallocation: {error}") from None
-        if asked is None:
+        if requested is None:
             self._learn(sender, data[1:])
-        elif not asked.start < asked.end:
+        elif not requested.start < requested.end:
             raise MeshError("IPallocation: a request for an empty range")
         elif kind is UnicastKind.SPACE_REQUEST:
-            self._share(asked, sender)
+            self._share(requested, sender)
         else:
-            self._refused(asked, sender)
+            self._denied(requested, sender)
         self._store()
 
     def _learn(self, sender: int | None, data: bytes) -> None:
@@ -402,13 +402,13 @@ class Allocator(Holdings):
         if self._payloads.knows_ring(data):
             return
         try:
-            told = parse_state(data)
+            received = parse_state(data)
         except GobError as error:
             raise MeshError(f"IPallocation: {error}") from None
-        names = told.nicknames or {}
-        if told.ring is not None:
+        names = received.nicknames or {}
+        if received.ring is not None:
             try:
-                changed = self._merge(told.ring, {**self.nicknames, **names})
+                changed = self._merge(received.ring, {**self.nicknames, **names})
             except RingError as error:
                 self.conflict = str(error)
                 raise
@@ -418,11 +418,11 @@ class Allocator(Holdings):
             self._payloads.ring_merged(data)
             self._try_waiting()
         elif self.ring.entries:
-            if sender is not None and sender not in self._answered:
-                self._answered.add(sender)
+            if sender is not None and sender not in self._responded:
+                self._responded.add(sender)
                 self._send(sender, UnicastKind.RING_UPDATE, self.full_state())
-        elif self.vote is not None and told.votes is not None:
-            self._first.learn(self.vote, told.votes)
+        elif self.vote is not None and received.votes is not None:
+            self._first.learn(self.vote, received.votes)
         elif self.vote is not None and sender is not None:
             # It does not vote itself, and needs a ring.
             self._establish_ring()
@@ -433,7 +433,7 @@ class Allocator(Holdings):
         self._on_heard.clear()
 
     def _merge(self, ring: RingState, nicknames: Mapping[int, str]) -> bool:
-        """Merge a ring; if others have taken over what this peer owned, begin anew with theirs."""
+        """Merge a ring; if others have taken over what this peer owned, start again with theirs."""
         try:
             return self.ring.merge(ring, self.space.is_used, nicknames)
         except TakenOverError:
@@ -449,23 +449,23 @@ class Allocator(Holdings):
             if peer in owners or len(self.nicknames) < MAX_NICKNAMES:
                 self.nicknames[peer] = nickname
 
-    def _share(self, asked: AddressRange, peer: int) -> None:
+    def _share(self, requested: AddressRange, peer: int) -> None:
         """Give a peer a part of the free addresses in a range, and the ring in any case."""
         if not self.ring.entries:
             # It will ask again.
             return
-        given = self.space.share(asked)
+        given = self.space.share(requested)
         if given is None:
-            self._send(peer, UnicastKind.SPACE_REQUEST_DENIED, emit_range(asked))
+            self._send(peer, UnicastKind.SPACE_REQUEST_DENIED, emit_range(requested))
         else:
             self.ring.give(given, peer)
             self._ring_changed()
             self.announce()
         self._send(peer, UnicastKind.RING_UPDATE, self.full_state())
 
-    def _refused(self, asked: AddressRange, peer: int) -> None:
-        self._asked.discard(asked)
-        for request in [claim for claim in self.claims if claim.address.ip in range(*asked)]:
+    def _denied(self, requested: AddressRange, peer: int) -> None:
+        self._requested.discard(requested)
+        for request in [claim for claim in self.claims if claim.address.ip in range(*requested)]:
             self._deny(request, peer)
             self.claims.remove(request)
 

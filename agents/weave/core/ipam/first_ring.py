@@ -1,4 +1,4 @@
-"""A peer's part in making the first ring: when it proposes one, and whom it tells its vote."""
+"""A peer's part in creating the first ring: when it proposes, and where it sends its vote."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ class Owner(Protocol):
     def has_ring(self) -> bool: ...
 
     def announce(self) -> None:
-        """Tell all peers the whole state."""
+        """Broadcast the full state."""
 
-    def tell_claims(self, peer: int, claims: Mapping[NodeId, NodeClaims]) -> bool:
-        """Tell one peer; False if it cannot be reached."""
+    def send_claims(self, peer: int, claims: Mapping[NodeId, NodeClaims]) -> bool:
+        """Send claims to one peer; False if it cannot be reached."""
 
     def found_ring(self, peers: tuple[int, ...]) -> None:
         """These peers were chosen."""
@@ -30,7 +30,7 @@ class Owner(Protocol):
 class FirstRing:
     """``vote`` is None for a peer that has none, and waits for a ring.
 
-    ``soon`` calls a function within moments: what comes meanwhile is handled together.
+    ``soon`` calls a function within moments: changes until then are batched.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class FirstRing:
         self._is_untold = self._is_undecided = False
 
     def want(self) -> None:
-        """Somebody here needs a ring."""
+        """A local request needs a ring."""
         if not self.is_wanted:
             self.is_wanted = True
             # Proposals that compete cost many messages; ``propose`` comes again if that one fails.
@@ -51,10 +51,10 @@ class FirstRing:
                 self.propose()
 
     def propose(self) -> None:
-        """Propose one; without a vote of its own a peer asks those who vote."""
+        """Propose a ring; a peer that does not vote requests one from the voters."""
         if self.vote is not None:
             self.vote.propose()
-        self._tell_all()
+        self._broadcast()
         self._check()
 
     def learn(self, vote: Vote, claims: Mapping[NodeId, NodeClaims]) -> None:
@@ -73,22 +73,22 @@ class FirstRing:
         vote = self.vote
         if vote is None or self._owner.has_ring:
             return
-        if vote.decide() and not self._tell_proposer(vote):
-            self._tell_all()
+        if vote.decide() and not self._notify_proposer(vote):
+            self._broadcast()
         self._check()
 
-    def _tell_proposer(self, vote: Vote) -> bool:
-        """Tell who made the proposal; False if that is this peer, or out of reach."""
+    def _notify_proposer(self, vote: Vote) -> bool:
+        """Notify the proposer; False if that is this peer, or out of reach."""
         if vote.proposer == vote.node or vote.own is None:
             return False
-        return self._owner.tell_claims(vote.proposer.name, {vote.node: vote.own})
+        return self._owner.send_claims(vote.proposer.name, {vote.node: vote.own})
 
-    def _tell_all(self) -> None:
+    def _broadcast(self) -> None:
         if not self._is_untold:
             self._is_untold = True
-            self._soon(self._tell_all_now)
+            self._soon(self._broadcast_now)
 
-    def _tell_all_now(self) -> None:
+    def _broadcast_now(self) -> None:
         self._is_untold = False
         if not self._owner.has_ring:
             self._owner.announce()

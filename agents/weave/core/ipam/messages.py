@@ -1,7 +1,7 @@
-"""What peers tell each other about addresses: the payloads of the channel ``IPallocation``.
+"""IPAM messages between peers: the payloads of the channel ``IPallocation``.
 
-Gossip and broadcasts are a ``GossipState``; a unicast begins with an octet that says what follows.
-Addresses are numbers, and peers are their names' numbers.
+Gossip and broadcasts are a ``GossipState``; a unicast begins with a type octet.  Addresses are
+numbers, and peers are their names' numbers.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ class NodeId(NamedTuple):
 
 
 class ProposalId(NamedTuple):
-    """A proposal; later ones are greater.  Round 0 stands for none."""
+    """A proposal; later ones are greater.  Round 0 means none."""
 
     round: int
     proposer: NodeId
 
 
 class AcceptedValue(NamedTuple):
-    """The peers of the first ring, and the proposal that first said so."""
+    """The peers of the first ring, and the proposal that first named them."""
 
     peers: tuple[int, ...]
     origin: ProposalId
@@ -154,11 +154,11 @@ def parse_state(data: bytes) -> GossipState:
     return Decoder(data).read(_STATE)
 
 
-def emit_range(asked: AddressRange) -> bytes:
-    """Return the rest of a request for space, or of its refusal."""
-    return encode((_RANGE, asked))
+def emit_range(requested: AddressRange) -> bytes:
+    """Return the rest of a request for space, or of its denial."""
+    return encode((_RANGE, requested))
 
 
 def parse_range(data: bytes) -> AddressRange:
-    """Read the rest of a request for space, or of its refusal; raises GobError."""
+    """Read the rest of a request for space, or of its denial; raises GobError."""
     return Decoder(data).read(_RANGE)

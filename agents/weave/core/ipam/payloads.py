@@ -12,16 +12,16 @@ if TYPE_CHECKING:
 
     from podwire.agents.weave.core.ipam.messages import NodeClaims, NodeId, RingState
 
-# Peers tell the same ring again and again: so many are recognized without reading them.
+# Peers send the same ring repeatedly: this many are recognized without parsing.
 MAX_KNOWN_RINGS: Final = 64
 
 
 class Payloads:
-    """The own state as it was last told, and rings that had nothing new."""
+    """The local state as last sent, and rings that had nothing new."""
 
     def __init__(self, wall_time: Callable[[], float]) -> None:
         self._wall_time = wall_time
-        self._told: tuple[GossipState, bytes] | None = None
+        self._sent: tuple[GossipState, bytes] | None = None
         self._passed_on = b""
         # Digests, the last one at the end.
         self._known_rings: dict[bytes, None] = {}
@@ -33,11 +33,11 @@ class Payloads:
         ring: RingState | None,
     ) -> bytes:
         """Return the payload of the own state; its time is that of the last change."""
-        if self._told is None or self._told[0][1:] != (nicknames, votes, ring):
+        if self._sent is None or self._sent[0][1:] != (nicknames, votes, ring):
             copy = None if votes is None else dict(votes)
             state = GossipState(int(self._wall_time()), dict(nicknames), copy, ring)
-            self._told = state, emit_state(state)
-        return self._told[1]
+            self._sent = state, emit_state(state)
+        return self._sent[1]
 
     def to_pass_on(self, state: bytes) -> bytes | None:
         """The state, if it was not the last one that was passed on.

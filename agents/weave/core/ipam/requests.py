@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
 
     # Called with None, or with the reason why not.
-    Answer = Callable[["AddressError | None"], None]
+    ResultCallback = Callable[["AddressError | None"], None]
 
 
 class AddressError(PodwireError):
@@ -26,7 +26,7 @@ class Request:
     """Something that may have to wait; ``answer`` is called once."""
 
     ident: str
-    answer: Answer
+    answer: ResultCallback
     kind: str
     is_answered: bool = field(default=False, init=False)
 
@@ -46,7 +46,7 @@ class Allocation(Request):
 
 @dataclass(eq=False, slots=True)
 class Claim(Request):
-    """Wants this address.  With ``later`` it is told yes at once, and the claim goes on."""
+    """Wants this address.  With ``later`` it succeeds immediately, and the claim continues."""
 
     address: Address
     later: bool

@@ -1,8 +1,8 @@
-"""The ring: who owns which addresses.  Each peer has a copy, and merges it with those of others.
+"""The ring: which peer owns which addresses.  Each peer merges its copy with those it receives.
 
-Theory of operation: entries cut the range into pieces.  Only the owner of a piece changes its
-entry, and each change has a greater version, so that copies can be merged in any order.  An owner
-gives addresses away by naming another one, and nobody takes a piece in which addresses are in use.
+Entries split the range into segments.  Only the owner of a segment changes its entry, and each
+change increases the version, so copies can be merged in any order.  An owner donates addresses by
+naming a new owner, and no peer takes a segment in which addresses are in use.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     Use = Callable[[Sequence[AddressRange]], bool]
 
-# How much a piece's version grows if somebody else than its owner gives it away.  It then wins
-# against what the owner changes meanwhile.  Upstream's 100 are less than the pods that can start on
+# How much a segment's version grows if a peer other than its owner gives it away.  It then wins
+# against what the owner changes by then.  Upstream's 100 are less than the pods that can start on
 # a node before others hear of it.
 TAKEOVER: Final = 10_000
 
@@ -76,7 +76,7 @@ class Ring:
         )
 
     def sizes(self) -> list[tuple[Entry, int]]:
-        """All entries with the number of addresses that each stands for."""
+        """All entries with the number of addresses that each covers."""
         return [
             (entry, self._size(entry.token, self._end(self.entries, at)))
             for at, entry in enumerate(self.entries)
@@ -104,18 +104,18 @@ class Ring:
 
     def give(self, given: AddressRange, peer: int) -> None:
         """Make ``peer`` the owner of an own range, or of a part of one."""
-        self._cut(given.start)
+        self._split(given.start)
         if given.end != self.addresses.end:
-            self._cut(given.end)
+            self._split(given.end)
         elif self.entries[0].token != self.addresses.start:
             # What the range's beginning has belongs to the last entry.
-            self._cut(self.addresses.start)
+            self._split(self.addresses.start)
         for at, entry in enumerate(self.entries):
             if given.start <= entry.token < given.end:
                 size = self._size(entry.token, self._end(self.entries, at))
                 self.entries[at] = Entry(entry.token, peer, entry.version + 1, size)
 
-    def _cut(self, token: int) -> None:
+    def _split(self, token: int) -> None:
         """Have an entry at ``token``, in a range of this peer."""
         at = bisect_right([entry.token for entry in self.entries], token) - 1
         entry = self.entries[at]
@@ -127,7 +127,7 @@ class Ring:
             self.entries.insert(at + 1 if token > entry.token else 0, new)
 
     def report_free(self, free: Callable[[AddressRange], int]) -> bool:
-        """Say how many addresses are free in the own ranges; True if that was not known."""
+        """Record how many addresses are free in the own ranges; True if that was not known."""
         changed = False
         for at, entry in enumerate(self.entries):
             if entry.peer == self._peer:
@@ -163,7 +163,7 @@ class Ring:
     def merge(self, other: RingState, is_used: Use, nicknames: Mapping[int, str]) -> bool:
         """Take in another peer's ring; True if that has changed this one.
 
-        ``is_used`` tells whether addresses of own ranges are in use.  Raises RingError.
+        ``is_used`` reports whether addresses of own ranges are in use.  Raises RingError.
         """
         self._check(other.entries, AddressRange(other.start, other.end))
         if other.seeds and self.seeds and other.seeds != self.seeds:
@@ -261,7 +261,7 @@ class Ring:
         if not is_mine:
             return other
         if other.peer == self._peer:
-            # An earlier life of this peer has told more than was stored.
+            # An earlier run of this peer sent more than was stored.
             return mine._replace(version=other.version + 1)
         if is_used():
             raise TakenOverError(

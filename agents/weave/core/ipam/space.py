@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class Space:
-    """The own ranges, and the addresses in them that somebody has."""
+    """The own ranges, and the addresses in them that are allocated."""
 
     def __init__(self) -> None:
         self._ranges: list[AddressRange] = []
@@ -63,7 +63,7 @@ class Space:
                 yield part
 
     def free_addresses(self, wanted: AddressRange) -> int:
-        """The number of own addresses in a range that nobody has."""
+        """The number of own addresses in a range that are free."""
         return sum(part.end - part.start - self._used_in(part) for part in self._owned(wanted))
 
     def _free_parts(self, wanted: AddressRange) -> Iterator[AddressRange]:
@@ -77,7 +77,7 @@ class Space:
                 yield AddressRange(begin, end)
 
     def lowest_free(self, wanted: AddressRange) -> int | None:
-        """The lowest own address in a range that nobody has."""
+        """The lowest own address in a range that is free."""
         return next((part.start for part in self._free_parts(wanted)), None)
 
     def share(self, wanted: AddressRange) -> AddressRange | None:

@@ -3,11 +3,11 @@
 Theory of operation: each node knows what every node has promised and accepted, and gossips all of
 it.  A proposer promises its own new proposal; others who hear of it promise it as well.  When a
 quorum has, the proposer accepts it, with the value that one of them had accepted before or with all
-nodes it knows.  Who promised it accepts it too, and a value that a quorum accepted is chosen: every
-later proposal takes it over.
+nodes it knows.  Nodes that promised it accept it too, and a value that a quorum accepted is chosen:
+every later proposal takes it over.
 
-Who makes a proposal needs the others' claims, and nobody else does.  So they are told to it alone,
-if it can be reached; upstream's peers tell them to all.
+Only the proposer needs the other nodes' claims, so they are unicast to it if it is reachable;
+upstream's peers broadcast them.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ class Vote:
 
     @property
     def has_proposal(self) -> bool:
-        """True if somebody has proposed something."""
+        """True if any node has made a proposal."""
         return any(known.promise != NO_PROPOSAL for known in self._claims.values())
 
     def propose(self) -> None:
@@ -76,17 +76,17 @@ class Vote:
     def learn(self, claims: Mapping[NodeId, NodeClaims]) -> bool:
         """Take in what others know; True if something was new, and ``decide`` has to be called."""
         is_new = False
-        for node, told in claims.items():
+        for node, received in claims.items():
             known = self._claims.get(node)
             if known is None:
                 if len(self._claims) < MAX_NODES:
-                    self._claims[node] = told
+                    self._claims[node] = received
                     is_new = True
                 continue
-            if told.promise > known.promise:
-                known = known._replace(promise=told.promise)
-            if told.accepted > known.accepted:
-                known = NodeClaims(known.promise, told.accepted, told.accepted_value)
+            if received.promise > known.promise:
+                known = known._replace(promise=received.promise)
+            if received.accepted > known.accepted:
+                known = NodeClaims(known.promise, received.accepted, received.accepted_value)
             is_new |= known != self._claims[node]
             self._claims[node] = known
         return is_new

@@ -1,1 +1,1 @@
-"""The mesh: connections between peers, gossip over them, and frames along the routes it gives."""
+"""The mesh: connections between peers, gossip over them, and forwarding of frames."""

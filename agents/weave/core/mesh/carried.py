@@ -1,7 +1,7 @@
-"""Gossip channels as the mesh handles them: ones with a receiver here, and others, which it relays.
+"""Gossip channels in the mesh: those with a local receiver, and those that are only relayed.
 
-An update waits in a connection until it can be sent.  What comes meanwhile is joined with it, so
-slow connections get fewer and larger messages instead of a queue.
+An update waits in a connection until it can be sent.  Later updates are merged into it, so slow
+connections get fewer and larger messages instead of a queue.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 MEMORY_S: Final = 30.0
 # How many such messages are remembered, by their hash.  Upstream keeps all, whole.
 MAX_REMEMBERED: Final = 1024
-# Octets that wait for one connection and unknown channel, which nobody can join; the oldest go.
+# Octets that wait for one connection and unknown channel, not mergeable; the oldest are dropped.
 MAX_UNKNOWN_WAITING: Final = 4 << 20
 
 

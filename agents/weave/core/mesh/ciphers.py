@@ -1,7 +1,7 @@
 """Encryption with a password: NaCl's boxes, as golang.org/x/crypto/nacl has them.
 
 The key of a connection comes from two fresh key pairs and the password.  TCP messages and sleeve
-packets share it, and each direction of each has nonces of its own.
+packets share it, and each direction of each has separate nonces.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 # For the header, from the moment the TCP connection is there.
 HEADER_S: Final = 10.0
 HEARTBEAT_S: Final = 30.0
-# Without any message for so long the connection ends.
+# Without any message for so long the connection is closed.
 SILENCE_S: Final = 60.0
 
 
@@ -35,7 +35,7 @@ class Owner(Protocol):
     timers: Timers
 
     def introduced(self, connection: Connection, introduction: Introduction) -> None:
-        """The peer has said who it is; raises MeshError if the connection is not wanted."""
+        """The peer has identified itself; raises MeshError if the connection is not wanted."""
 
     def received(self, connection: Connection, tag: int, body: bytes) -> None:
         """A message has arrived; raises MeshError."""
@@ -105,7 +105,7 @@ class Connection:
         self._owner.has_output(self)
 
     def failed(self, reason: str, *, now: float) -> None:
-        """The TCP connection could not be opened, or has ended."""
+        """The TCP connection could not be opened, or was closed."""
         self._owner.now = now
         self.close(MeshError(reason))
 

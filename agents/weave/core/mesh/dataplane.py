@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.sleeve import SleeveLink
     from podwire.agents.weave.core.mesh.switch import Copy
 
-# Frames for the bridge that nobody has fetched; Linux's netdev_max_backlog.  The oldest are lost.
+# Frames queued for the bridge; Linux's netdev_max_backlog.  The oldest are lost.
 MAX_FRAMES: Final = 1000
 
 
@@ -74,17 +74,17 @@ class DataPlane:
                 self._send_large(link, frame)
 
     def _send_large(self, link: SleeveLink, frame: MeshFrame) -> None:
-        pieces = oversize.fragment(frame.frame, link.mtu)
-        for piece in pieces:
+        fragments = oversize.fragment(frame.frame, link.mtu)
+        for piece in fragments:
             link.send(frame.source, frame.destination, piece)
         if (
-            not pieces
+            not fragments
             and frame.source == self._own
             and not ethernet.is_group(ethernet.destination(frame.frame))
         ):
-            answer = oversize.too_big_error(frame.frame, link.mtu)
-            if answer is not None:
-                self._frames.append(answer)
+            reply = oversize.too_big_error(frame.frame, link.mtu)
+            if reply is not None:
+                self._frames.append(reply)
 
     def take_frames(self) -> list[bytes]:
         """Frames for the bridge."""

@@ -31,7 +31,7 @@ class ConnectionEstablished(NamedTuple):
 
 
 class ConnectionEnded(NamedTuple):
-    """A connection is closed, or could not be opened; ``connection.close_reason`` says why."""
+    """A connection is closed, or could not be opened; ``connection.close_reason`` has the cause."""
 
     connection: Connection
 

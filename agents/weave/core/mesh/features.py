@@ -1,4 +1,4 @@
-"""What two peers tell each other first: a gob map of text."""
+"""The handshake that two peers exchange first: a gob map of strings."""
 
 from __future__ import annotations
 

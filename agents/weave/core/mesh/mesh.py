@@ -1,7 +1,7 @@
 """A peer of the mesh: its connections, what they carry, and what follows from it.
 
-``Mesh`` has no sockets.  Its shell opens the connections it asks for, reports those that others
-open (``accept``), passes on octets and datagrams, and calls ``handle_timer``.  After each call it
+``Mesh`` has no sockets.  Its shell opens the connections it requests, reports inbound ones
+(``accept``), passes on octets and datagrams, and calls ``handle_timer``.  After each call it
 fetches events, and output from the connections that ``take_ready`` returns.
 """
 
@@ -47,18 +47,18 @@ if TYPE_CHECKING:
 GOSSIP_S: Final = 30.0
 # Changes of the own record are collected for so long; then unreachable peers are forgotten too.
 # After a quiet second it is the first time, then twice as long each time: so a single change is
-# known at once, and a crowd of them costs little more than upstream's second each time.
+# known immediately, and a burst of them costs little more than upstream's second each time.
 FIRST_COLLECT_S: Final = 0.05
 COLLECT_S: Final = 1.0
 # Records of others are passed on after so long, since each peer gets them from several neighbours.
-# Upstream passes each on at once: when 30 peers join, that is 20 times as many messages.
+# Upstream relays each immediately: when 30 peers join, that is 20 times as many messages.
 RELAY_S: Final = 0.1
-# New neighbours are told all that is known at once, but no sooner than this after the ones before:
+# New neighbours get the full state promptly, but no sooner than this after the ones before:
 # with 100 peers that start together, each would write its state 100 times.
 GREET_S: Final = 0.05
 # New addresses are collected for so long before this peer connects to them.
 CHOOSE_S: Final = 0.1
-# Connections whose other end has not said who it is.  Upstream has no limit but its rate of 20 a
+# Connections whose other end has not identified itself.  Upstream has no limit but its rate of 20 a
 # second, at which this many arrive until the first ones are closed.
 MAX_STRANGERS: Final = 256
 
@@ -71,7 +71,7 @@ def _same(address: str) -> str:
 class Mesh:
     """The peer ``name``.
 
-    ``new_key`` returns 32 random octets that nobody can guess.  ``shown_address`` translates the
+    ``new_key`` returns 32 unpredictable random octets.  ``shown_address`` translates the
     address of a connection to what people see, ``can_connect`` is False for addresses that other
     peers name, but that this one does not reach.
     """
@@ -125,7 +125,7 @@ class Mesh:
     # -- what the shell calls ----------------------------------------------------------------------
 
     def accept(self, address: str, *, now: float) -> Connection:
-        """Somebody has connected from this address."""
+        """Accept an inbound connection from this address."""
         self.now = now
         connection = self._new_connection(address, is_outbound=False, accepts_anybody=True)
         if len(self._strangers) > MAX_STRANGERS:
@@ -234,18 +234,18 @@ class Mesh:
             raise MeshError(f"Found unknown remote name: {name} at {connection.address}")
         if introduction.overlays is not None and OVERLAY not in introduction.overlays:
             raise MeshError("no overlays in common with peer")
-        twin = self.connections.get(peer.name)
-        if twin is not None:
+        rival = self.connections.get(peer.name)
+        if rival is not None:
             text = f"Multiple connections to {them} added to {us}"
-            if twin.peer is not None and twin.peer.uid != peer.uid:
-                text += f"; another process has this name at {self.shown_address(twin.address)}"
+            if rival.peer is not None and rival.peer.uid != peer.uid:
+                text += f"; another process has this name at {self.shown_address(rival.address)}"
                 # If the peer has only started again, its machine resets the connection of its old
                 # process as soon as something arrives there.
-                twin.send(Tag.HEARTBEAT)
+                rival.send(Tag.HEARTBEAT)
             # Both ends keep the one with the lower uid.
-            if connection.uid <= twin.uid:
-                twin.close(MeshError(text))
-            if connection.uid >= twin.uid:
+            if connection.uid <= rival.uid:
+                rival.close(MeshError(text))
+            if connection.uid >= rival.uid:
                 raise MeshError(text)
         limit = self.settings.connection_limit
         if limit and len(self.connections) >= limit:
@@ -274,7 +274,7 @@ class Mesh:
         self._events.append(ConnectionAdded(connection))
 
     def _greet(self, connection: Connection) -> None:
-        """Tell a new neighbour all that is known."""
+        """Send the full state to a new neighbour."""
         self._newcomers.append(connection)
         if self.now >= self._greeted_at + GREET_S:
             self._greet_all()
@@ -362,7 +362,7 @@ class Mesh:
             self._choose_at(max(when, self.now + CHOOSE_S))
 
     def _discovered(self) -> set[str]:
-        """Where others say that peers are with which there is no connection."""
+        """The advertised addresses of peers to which there is no connection."""
         records = self.topology.records
         missing = records.keys() - self.connections.keys() - {self._name}
         if not missing:
@@ -390,9 +390,9 @@ class Mesh:
         if tag in (Tag.GOSSIP, Tag.UNICAST, Tag.BROADCAST):
             self._receive_gossip(tag, body)
         elif tag == Tag.OVERLAY and sleeve is not None and len(body) >= 2 and body[0] == 0:
-            sleeve.receive_answer(body[1], body[2:])
+            sleeve.receive_reply(body[1], body[2:])
         elif Tag.SLEEVE_ESTABLISHED <= tag <= Tag.SLEEVE_SIZE_ARRIVES and sleeve is not None:
-            sleeve.receive_answer(tag, body)
+            sleeve.receive_reply(tag, body)
 
     def _receive_gossip(self, tag: int, body: bytes) -> None:
         message = Gossip.parse(tag, body)
@@ -457,7 +457,7 @@ class Mesh:
     # -- the topology ------------------------------------------------------------------------------
 
     def _records_changed(self, names: Set[int]) -> None:
-        """Other peers' records have changed, or somebody remembers an old one of this peer."""
+        """Other peers' records have changed, or a peer has an old one of this peer."""
         if self._name in names:
             self._unsent.add(self._name)
         if not self._unrelayed:
@@ -478,7 +478,7 @@ class Mesh:
             self._settling = self.timers.at(self.now + self._pause, self._settle)
 
     def _settle(self) -> None:
-        """Forget who cannot be reached, then tell others what has changed here."""
+        """Forget unreachable peers, then broadcast local changes."""
         self._settling, self._settled_at = None, self.now
         reachable = self.routes.gossip_unicast.keys() | self.connections.keys()
         gone = self.topology.forget_all_but(reachable)
@@ -496,4 +496,4 @@ class Mesh:
 
 
 def _nothing() -> None:
-    """Whoever calls the mesh asks for its timer afterwards."""
+    """Every caller of the mesh reads its timer afterwards."""

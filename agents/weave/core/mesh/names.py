@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 _FULL = re.compile(r"[0-9a-f]{1,2}(:[0-9a-f]{1,2}){5}", re.IGNORECASE)
 _SHORT = re.compile(r"(?=.*::)[0-9a-f]{0,2}(::?[0-9a-f]{1,2}){0,4}(::)?", re.IGNORECASE)
-# The groups beside "::" that upstream takes at most.
+# The groups next to "::" that upstream takes at most.
 _MAX_SHORT_GROUPS = 4
 
 
@@ -23,7 +23,7 @@ def format_name(name: int) -> str:
 
 
 def parse_name(text: str) -> int:
-    """Read a name; ``::`` stands for a run of zeros.  Raises MeshError."""
+    """Read a name; ``::`` denotes a run of zeros.  Raises MeshError."""
     if _FULL.fullmatch(text):
         groups = text.split(":")
     elif text.count("::") == 1 and _SHORT.fullmatch(text):

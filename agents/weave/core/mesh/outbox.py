@@ -19,7 +19,7 @@ class Outbox:
     """Everything leaves in the order in which it was first asked for.
 
     So who announces something and then writes to a peer can rely on it that the peer knows it.
-    Upstream sends unicasts at once, before the gossip that waits.
+    Upstream sends unicasts immediately, before the gossip that waits.
     """
 
     def __init__(self, own: int) -> None:

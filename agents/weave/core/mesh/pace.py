@@ -1,11 +1,11 @@
-"""How fast connections of others are accepted, so that a crowd does not starve the peers."""
+"""Rate limit on inbound connections, so that a burst does not starve existing peers."""
 
 from __future__ import annotations
 
 import math
 from typing import Final
 
-# So many at once, then one each so often: upstream's acceptMaxTokens and acceptTokenDelay.
+# Burst size and refill interval: upstream's acceptMaxTokens and acceptTokenDelay.
 AT_ONCE: Final = 20
 EVERY_S: Final = 0.05
 

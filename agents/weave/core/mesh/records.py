@@ -140,7 +140,7 @@ class Encoded:
         return self._peer
 
 
-# Only while somebody has them.
+# Only while they are referenced.
 _shared: Final[WeakValueDictionary[tuple[bytes, bytes], Encoded]] = WeakValueDictionary()
 
 

@@ -1,8 +1,8 @@
-"""Routes, which every peer computes from the whole topology.
+"""Routes, which every peer computes from the full topology.
 
 There are four tables: to one peer and from one to all, over connections that both ends report as
-established (for frames), and over all connections (for gossip).  All are computed when they are
-first asked for after a change.  With equal topologies every peer gets a broadcast exactly once.
+established (for frames), and over all connections (for gossip).  All are computed on first use
+after a change.  With equal topologies every peer gets a broadcast exactly once.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 
 class _Graph:
-    """Who is connected with whom; ``established``: only where both ends say so."""
+    """Who is connected with whom; ``established``: only where both ends report it."""
 
     def __init__(self, established: bool) -> None:
         self._established = established
         self._links: dict[int, tuple[Peer, frozenset[int]]] = {}
-        # Whom each peer reaches in one step, as far as somebody asked.
+        # Each peer's direct neighbours, computed on demand.
         self._ends: dict[int, Set[int]] = {}
 
     def update(self, peers: Mapping[int, Peer]) -> None:
@@ -40,7 +40,7 @@ class _Graph:
             self._links[name] = known
 
     def neighbours(self, name: int) -> frozenset[int]:
-        """With whom a peer says it is connected."""
+        """The connections that a peer advertises."""
         return self._links[name][1]
 
     def next_from(self, name: int, missing: Set[int]) -> Set[int]:
@@ -68,10 +68,10 @@ class _Graph:
             return None
         reached = {start: start}
         missing = set(self.missing(reached))
-        circle = [start]
-        while circle:
+        frontier = [start]
+        while frontier:
             following: list[int] = []
-            for name in circle:
+            for name in frontier:
                 if name == stop or not missing:
                     return reached
                 new = self.next_from(name, missing)
@@ -82,7 +82,7 @@ class _Graph:
                     reached |= dict.fromkeys(new, reached[name])
                 following += new
             following.sort()
-            circle = following
+            frontier = following
         return reached if stop is None else None
 
 
@@ -137,7 +137,7 @@ class Routes:
         self._is_current = False
 
     def topology_changed(self) -> None:
-        """Compute all routes anew when somebody asks for one."""
+        """Invalidate all routes; they are recomputed on demand."""
         self._is_current = False
 
     def _current(self, tables: _Tables) -> _Tables:
@@ -163,7 +163,7 @@ class Routes:
         return self._current(self._gossip).shares
 
     def neighbours(self, name: int) -> frozenset[int]:
-        """With whom a peer says it is connected, established or not."""
+        """The connections that a peer advertises, established or not."""
         return self._current(self._gossip).neighbours(name)
 
     def broadcast(self, source: int) -> tuple[int, ...]:

@@ -2,7 +2,7 @@
 
 A datagram (``emulator/net/wire/sleeve.py``) has up to 100 frames, each with the names of the peer
 it entered the mesh at and of the one it is for. Frames without MAC addresses and type are the
-protocol's own.  Their answers come over TCP.
+protocol's own.  Their acknowledgements come over TCP.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class _Window:
         self._seen = 0
 
     def take(self, number: int) -> bool:
-        """Note that a number has arrived; False if it had before, or is too old to tell."""
+        """Note that a number has arrived; False if it had before, or is too old to check."""
         ahead = number - self._highest
         if ahead > 0:
             self._seen = (self._seen << min(ahead, WINDOW) | 1) & ((1 << WINDOW) - 1)
@@ -69,7 +69,7 @@ class _Window:
 class SleeveLink:
     """The data plane of one connection.
 
-    ``answer`` sends a message over TCP, ``on_established`` and ``on_silent`` are called once,
+    ``reply`` sends a message over TCP, ``on_established`` and ``on_silent`` are called once,
     ``on_output`` when ``take_datagrams`` has something.
     ``address`` is where the neighbour's datagrams come from, None before the first one.
     """
@@ -86,7 +86,7 @@ class SleeveLink:
         address: tuple[str, int] | None,
         timers: Timers,
         clock: Callable[[], float],
-        answer: Callable[[int, bytes], None],
+        reply: Callable[[int, bytes], None],
         on_established: Callable[[], None],
         on_silent: Callable[[], None],
         on_output: Callable[[SleeveLink], None],
@@ -101,7 +101,7 @@ class SleeveLink:
         self._sent = 0
         self.address = address
         self._timers, self._clock = timers, clock
-        self._answer = answer
+        self._reply = reply
         self._on_established, self._on_silent = on_established, on_silent
         self._on_output = on_output
         self.is_established = False
@@ -133,7 +133,7 @@ class SleeveLink:
             self._beat()
 
     def stop(self) -> None:
-        """The connection has ended."""
+        """The connection was closed."""
         for timer in self._armed.values():
             timer.cancel()
         self._armed.clear()
@@ -189,8 +189,8 @@ class SleeveLink:
 
     # -- answers -----------------------------------------------------------------------------------
 
-    def receive_answer(self, tag: int, message: bytes) -> None:
-        """Take what the neighbour says over TCP about datagrams from here."""
+    def receive_reply(self, tag: int, message: bytes) -> None:
+        """Handle the neighbour's acknowledgement of a datagram, received over TCP."""
         if tag == ESTABLISHED and not self.is_established:
             self.is_established = True
             if self.address is not None:
@@ -251,14 +251,14 @@ class SleeveLink:
 
     def _receive_own(self, frame: bytes, address: tuple[str, int]) -> None:
         if len(frame) == FRAGMENT_TEST_SIZE:
-            self._answer(FRAGMENTS_ARRIVE, b"")
+            self._reply(FRAGMENTS_ARRIVE, b"")
         elif len(frame) != HEARTBEAT_SIZE:
-            self._answer(SIZE_ARRIVES, (len(frame) - HEADER_LEN).to_bytes(2, "big"))
+            self._reply(SIZE_ARRIVES, (len(frame) - HEADER_LEN).to_bytes(2, "big"))
         elif frame == self._heartbeat:
             was_known, self.address = self.address is not None, address
             self._heard_at = self._clock()
             if not self.is_heard:
                 self.is_heard = True
-                self._answer(ESTABLISHED, b"")
+                self._reply(ESTABLISHED, b"")
             if not was_known:
                 self._beat()

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 OVERLAY: Final = "sleeve"
 
 
-def start_sleeve(mesh: Mesh, connection: Connection, said: Introduction) -> None:
+def start_sleeve(mesh: Mesh, connection: Connection, remote: Introduction) -> None:
     """Begin to exchange datagrams with a peer that has introduced itself."""
-    is_trusted = connection.trusts_peer and said.trusts_us
+    is_trusted = connection.trusts_peer and remote.trusts_us
     key = None if is_trusted else connection.wire.session_key
     connection.is_encrypted = key is not None
 
-    def answer(tag: int, message: bytes) -> None:
-        if said.overlays is None:
+    def reply(tag: int, message: bytes) -> None:
+        if remote.overlays is None:
             connection.put(bytes((tag,)) + message)
         else:
             # 0 is the place of sleeve among the overlays that both have.
@@ -31,12 +31,12 @@ def start_sleeve(mesh: Mesh, connection: Connection, said: Introduction) -> None
 
     def silent() -> None:
         # Programs made with the mesh library alone have no data plane: they can stay.
-        if said.overlays is not None or link.is_heard:
+        if remote.overlays is not None or link.is_heard:
             connection.close(MeshError("timed out waiting for UDP heartbeat"))
 
     link = connection.sleeve = SleeveLink(
         mesh.topology.own.name.to_bytes(6, "big"),
-        said.peer.name.to_bytes(6, "big"),
+        remote.peer.name.to_bytes(6, "big"),
         uid=connection.uid,
         is_outbound=connection.is_outbound,
         key=key,
@@ -44,10 +44,10 @@ def start_sleeve(mesh: Mesh, connection: Connection, said: Introduction) -> None
         address=connection.datagram_address,
         timers=mesh.timers,
         clock=lambda: mesh.now,
-        answer=answer,
+        reply=reply,
         on_established=lambda: mesh.established(connection),
         on_silent=silent,
         on_output=mesh.data_plane.has_output,
     )
-    mesh.data_plane.add(said.peer.name, link)
+    mesh.data_plane.add(remote.peer.name, link)
     link.start()

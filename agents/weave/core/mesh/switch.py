@@ -1,7 +1,7 @@
 """Switching of Ethernet frames: the whole mesh is one segment.
 
-Where a MAC address is, is learned from frames and never gossiped.  A frame carries the names of the
-peer it entered at and of the one it is for, so peers on its way need not know its address.
+The location of a MAC address is learned from frames and never gossiped.  A frame carries the names
+of the peer it entered at and of the one it is for, so peers on its path need not know its address.
 """
 
 from __future__ import annotations

@@ -16,11 +16,11 @@ FIRST_RETRY_S: Final = 2.0
 LAST_RETRY_S: Final = 360.0
 # A peer that has just been found, and opens connections between the two, gets so much time for it.
 DEFER_S: Final = 0.5
-# A connection that lived for this long is opened again at once.
+# A connection that lived for this long is reopened immediately.
 STABLE_S: Final = 60.0
 # Addresses that are tried at a time.  Peers report each other's, two for each peer at most.
 MAX_TARGETS: Final = 8192
-# Connections that are being opened at a time: others can name many addresses where nobody listens.
+# Connections that are being opened at a time: others can name many addresses without a listener.
 # Upstream has no limit.  As many as a peer may have connections (200): those it does not begin with
 # are reached through others, whose votes on the first ring then go round and round.
 MAX_ATTEMPTS: Final = 256
@@ -86,7 +86,7 @@ class Targets:
         self.by_address: dict[str, Target] = {}
 
     def add(self, text: str, address: Address, now: float) -> None:
-        """Configure a peer; it is tried at once, even if that has failed lately."""
+        """Configure a peer; it is tried immediately, even if that has failed lately."""
         self.peers[text] = address
         target = self.by_address.get(address.text(self._port))
         if target is not None:

@@ -124,9 +124,9 @@ class Topology:
     # -- merging -----------------------------------------------------------------------------------
 
     def introduce(self, peer: Peer) -> None:
-        """Add a peer that has said who it is, unless it is known."""
+        """Add a peer that has identified itself, unless it is known."""
         if peer.name not in self._records:
-            self._check_room(1)
+            self._check_capacity(1)
             self._store(peer)
 
     def merge(self, payload: bytes) -> Merged:
@@ -136,14 +136,14 @@ class Topology:
         """
         if payload == self._full:
             return Merged(frozenset(self._records), frozenset())
-        named, found = parse_payload(payload, self._is_news, self._encoded)
+        named, found = parse_payload(payload, self._is_newer, self._encoded)
         unknown = {peer.name for peer, _ in found}
         unknown.update(*[Connections.of(peer.connections).names for peer, _ in found])
         unknown -= self._records.keys()
-        self._check_room(len(unknown))
+        self._check_capacity(len(unknown))
         new: set[int] = set()
         for peer, encoded in found:
-            if not self._is_news(peer):
+            if not self._is_newer(peer):
                 # The payload has the same peer twice.
                 continue
             if peer.name == self._name:
@@ -153,11 +153,11 @@ class Topology:
                 self._store(peer, encoded)
             new.add(peer.name)
         for name in unknown - new:
-            # Somebody is connected with it; it will tell of itself.
+            # Another peer is connected to it; its record will follow.
             self._store(Peer(name))
         return Merged(named, new)
 
-    def _is_news(self, peer: Peer) -> bool:
+    def _is_newer(self, peer: Peer) -> bool:
         known = self._records.get(peer.name)
         if known is None:
             return True
@@ -168,7 +168,7 @@ class Topology:
             return known.short_id is None and peer.short_id is not None
         return theirs > ours
 
-    def _check_room(self, more: int) -> None:
+    def _check_capacity(self, more: int) -> None:
         if len(self._records) + more > MAX_PEERS:
             raise MeshError(f"topology: more than {MAX_PEERS} peers")
 

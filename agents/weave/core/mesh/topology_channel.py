@@ -17,12 +17,12 @@ NAME: Final = "topology"
 
 
 class TopologyChannel(Carried):
-    """``on_news`` gets the names of the peers whose records have changed."""
+    """``on_update`` gets the names of the peers whose records have changed."""
 
-    def __init__(self, topology: Topology, on_news: Callable[[Set[int]], None]) -> None:
+    def __init__(self, topology: Topology, on_update: Callable[[Set[int]], None]) -> None:
         super().__init__(NAME)
         self._topology = topology
-        self._on_news = on_news
+        self._on_update = on_update
 
     def full_state(self) -> Set[int]:
         return frozenset(self._topology.records)
@@ -30,15 +30,15 @@ class TopologyChannel(Carried):
     def _merge(self, data: bytes) -> Merged:
         merged = self._topology.merge(data)
         if merged.new:
-            self._on_news(merged.new)
+            self._on_update(merged.new)
         return merged
 
     def merge_gossip(self, data: bytes, now: float) -> None:
-        """What was new is passed on by ``on_news``, together with what comes soon after it."""
+        """What was new is passed on by ``on_update``, together with what comes soon after it."""
         self._merge(data)
 
     def merge_broadcast(self, sender: int, data: bytes, now: float) -> Set[int] | None:
-        # Those behind this peer get the broadcast from nobody else.
+        # Those behind this peer get the broadcast from no other peer.
         return self._merge(data).named or None
 
     def receive_unicast(self, sender: int, data: bytes, now: float) -> None:

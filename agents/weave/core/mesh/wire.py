@@ -18,7 +18,7 @@ MIN_VERSION: Final = 1
 MAX_VERSION: Final = 2
 # Upstream's maxTCPMsgSize, for both directions.
 MAX_FRAME: Final = 10 << 20
-# The first frame, from somebody who has not even said who it is; upstream's has some 250 octets.
+# The first frame, from a peer that is not identified yet; upstream's has some 250 octets.
 MAX_FIRST_FRAME: Final = 1 << 14
 
 _HEADER: Final = len(PROTOCOL) + 2
@@ -51,7 +51,7 @@ class Wire:
         self.has_header = False
 
     def take_output(self) -> bytes:
-        """What this end has to say before it can send frames."""
+        """The handshake that this end sends before it can send frames."""
         out, self._out = self._out, b""
         return out
 
