@@ -1,4 +1,4 @@
-"""The portmap plugin: leads a node's ports (hostPort) to pods by rules of iptables.
+"""The portmap plugin: forwards a node's ports (hostPort) to pods with iptables rules.
 
 Source: containernetworking/plugins, plugins/meta/portmap.
 """

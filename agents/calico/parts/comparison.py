@@ -1,4 +1,4 @@
-"""What ``podwire compare`` does to Calico itself: settings, and blocks that go."""
+"""Calico's support for ``podwire compare``: settings, and the withdrawal of blocks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""When bird is ready, as calico-node's probe has it: with every peer established."""
+"""bird's readiness, as in calico-node's probe: every peer is established."""
 
 from __future__ import annotations
 

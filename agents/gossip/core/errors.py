@@ -1,4 +1,4 @@
-"""The error of messages that cannot be used."""
+"""The error for invalid messages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What ``Membership.next_event`` gives."""
+"""The events that ``Membership.next_event`` returns."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What one member knows of another."""
+"""The record that a member keeps of another member."""
 
 from __future__ import annotations
 

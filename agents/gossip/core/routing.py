@@ -7,7 +7,7 @@ this rule, so they agree before the other has a new subnet.
 A suspected node keeps its routes; those of a node that failed or left are removed.  If the direct
 link to a node is broken, its pods are reached through another node that reaches it.
 
-A change of one member costs what its own subnets cost, however many members there are.
+A member's change recomputes only its subnets, whatever the cluster size.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The lines of a serf agent's log for what happens, which ``serf monitor`` shows."""
+"""Formats events as the log lines of a serf agent, for ``serf monitor``."""
 
 from __future__ import annotations
 
