@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 import os
 import secrets
 from typing import TYPE_CHECKING, Any, Literal, Self
@@ -31,6 +30,17 @@ def _zones_option(zones: int | Mapping[str, Any]) -> str:
     return f"--zones={len(found.names)}{delay}"
 
 
+def _disables_dns(file: str | os.PathLike[str]) -> bool:
+    """Return whether a cluster file has ``dns: false``."""
+    from podwire.emulator.base.files.yamltext import load_yaml
+
+    try:
+        documents = load_yaml(read_text_file(os.fspath(file)))
+    except UsageError:
+        return False  # starting the cluster reports the error
+    return any(isinstance(each, dict) and each.get("dns") is False for each in documents)
+
+
 class ClusterLife:
     """The life cycle of a cluster."""
 
@@ -49,7 +59,6 @@ class ClusterLife:
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         self.name = name or f"test-{secrets.token_hex(4)}"
-        self._file, self._dns = file, dns
         self._machines: Machines
         if time == "virtual":
             from podwire.emulator.cluster.spec.cluster_file import load_spec
@@ -57,7 +66,7 @@ class ClusterLife:
 
             # The same overrides as the options of ``podwire up`` below.
             spec = load_spec(
-                self._file_text(),
+                None if file is None else read_text_file(os.fspath(file)),
                 name=name,
                 nodes=nodes,
                 network=network,
@@ -80,22 +89,10 @@ class ClusterLife:
             self._machines = Processes(self.name, words)
         else:
             raise UsageError(f"time: expected 'real' or 'virtual', got {time!r}")
+        self.has_dns = dns and (file is None or not _disables_dns(file))
         # Whether programs can resolve names.
         self._dns_answers = False
         self._connection: Connection | None = None
-
-    def _file_text(self) -> str | None:
-        return None if self._file is None else read_text_file(os.fspath(self._file))
-
-    @functools.cached_property
-    def has_dns(self) -> bool:
-        """Whether the cluster runs cluster DNS."""
-        if not self._dns or self._file is None:
-            return self._dns
-        from podwire.emulator.base.files.yamltext import load_yaml
-
-        documents = load_yaml(self._file_text() or "")
-        return not any(each.get("dns") is False for each in documents if isinstance(each, dict))
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""
