@@ -112,7 +112,7 @@ class SwitchTable:
             del self._claimants[next(iter(self._claimants))]
         known = self._claimants.get(ip, [])
         if takes_over:
-            self._claimants[ip] = [*(each for each in known if each != peer), peer]
+            self._claimants[ip] = [each for each in known if each != peer] + [peer]
         elif peer not in known:
             self._claimants[ip] = [peer, *known]
 
