@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 from aiohttp import web
 
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable
@@ -101,3 +101,12 @@ async def test_servers_and_programs_are_down_or_slow(podwire_cluster: Cluster) -
         with pytest.raises(UsageError, match="must be more than 0 s and at most 60 s, got 0 s"):
             async with cluster.slow("dns", delay=0):
                 pass
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_nodes_are_traced_while_the_control_plane_hangs(podwire_cluster: Cluster) -> None:
+    async with podwire_cluster.hang("controlplane"):
+        assert await seconds(podwire_cluster.trace("node-0", "node-1")) < 1
+        with pytest.raises(PodwireError, match="only nodes and addresses can be traced"):
+            await podwire_cluster.trace("node-0", "web")
