@@ -1,0 +1,110 @@
+"""A client outside the cluster reaches a LoadBalancer address by ARP, also after a failover."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+import podwire
+from podwire.emulator.kube.client.announcements import announcing_node
+from podwire.emulator.net.addr import format_mac, parse_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+    from pathlib import Path
+
+ADDRESS = "172.17.7.129"
+FIRST, SECOND, THIRD = sorted(
+    ("node-0", "node-1", "node-2"),
+    key=lambda name: hashlib.sha256(f"{name}#{ADDRESS}".encode()).digest(),
+)
+CLUSTER = "{network: NETWORK, clients: 1, loadBalancerMode: l2, timings: {notReadyAfter: 4s}}"
+POD = {
+    "apiVersion": "v1",
+    "kind": "Pod",
+    "metadata": {"name": "web", "labels": {"app": "web"}},
+    "spec": {"nodeName": THIRD, "containers": [{"name": "web", "image": "traefik/whoami"}]},
+}
+
+
+def service(**spec: Any) -> dict[str, Any]:
+    spec |= {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec}
+
+
+async def until(condition: Callable[[], Awaitable[bool]]) -> None:
+    async with asyncio.timeout(60):
+        while not await condition():
+            await asyncio.sleep(0.05)
+
+
+async def scenario(cluster: podwire.Cluster) -> None:
+    async def client(*argv: str) -> str:
+        return (await cluster.exec("client-0", *argv)).stdout
+
+    async def until_owned_by(node: str) -> None:
+        async def is_owner() -> bool:
+            return dict((await cluster.topology()).floating).get(parse_ip(ADDRESS), "") == node
+
+        await until(is_owner)
+        assert announcing_node(await cluster.get("service/web")) == node
+
+    async def until_cached(node: str) -> None:
+        mac = format_mac((await cluster.topology()).by_name[node].nic.mac)
+
+        async def is_cached() -> bool:
+            return mac in await client("ip", "neigh", "show", ADDRESS)
+
+        await until(is_cached)
+
+    await cluster.apply([POD, service()])
+    await until_owned_by(FIRST)
+    await cluster.wait("service/web", "served")
+    assert "Hostname: web" in await client("curl", "-s", ADDRESS)
+    await until_cached(FIRST)
+    assert ADDRESS not in (await cluster.exec(FIRST, "ip", "addr")).stdout
+
+    async with cluster.poweroff(FIRST):
+        # Gratuitous ARP updates the cache, although the client sends nothing.
+        await until_cached(SECOND)
+        await until_owned_by(SECOND)
+        assert "Hostname: web" in await client("curl", "-s", ADDRESS)
+
+    await cluster.apply(service(externalTrafficPolicy="Local"))
+    await until_owned_by(THIRD)
+    await until_cached(THIRD)
+    await cluster.wait("service/web", "served")
+    own = (await client("hostname", "-i")).split()[0]
+    assert f"RemoteAddr: {own}:" in await client("curl", "-s", ADDRESS)
+
+    await cluster.delete("pod/web")
+    await until_owned_by("")
+    assert (await cluster.exec("client-0", "arping", "-c", "1", "-w", "1", ADDRESS)).exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("network", "time"),
+    [
+        pytest.param("flannel", "real", marks=pytest.mark.e2e),
+        *((network, "virtual") for network in ("flannel", "calico", "gossip", "weave")),
+    ],
+)
+def test_the_address_moves_to_the_next_node(network: str, time: Any, tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(CLUSTER.replace("NETWORK", network))
+
+    async def main() -> None:
+        async with podwire.Cluster(file, time=time) as cluster:
+            await scenario(cluster)
+
+    podwire.run(main, time=time)
+
+
+def test_bgp_mode_is_rejected(tmp_path: Path) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text("loadBalancerMode: bgp")
+    with pytest.raises(podwire.UsageError, match="loadBalancerMode: bgp is not emulated"):
+        podwire.Cluster(file, time="virtual")
