@@ -7,7 +7,6 @@ JSON Schema and the reference.
 
 from __future__ import annotations
 
-import itertools
 import re
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
@@ -17,6 +16,7 @@ from podwire.emulator.base.eras import ERAS, MODERN, find_era
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.addons import DEFAULT_ADDONS, Addons, read_addons
 from podwire.emulator.cluster.spec.balancer_pool import read_pool
+from podwire.emulator.cluster.spec.clients import client_addresses, read_client_count
 from podwire.emulator.cluster.spec.default_networks import (
     FIRST_NODE_OFFSET,
     default_node_network,
@@ -39,7 +39,7 @@ from podwire.emulator.net.topology import Address
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.agents.kubeproxy.core.model import Mode
     from podwire.agents.node.core.published import PublishedPort
@@ -52,9 +52,6 @@ DEFAULT_NODE_COUNT: Final = 3
 # Each node is a process with about 10 MB and a few file descriptors.  On a laptop, a larger number
 # is most likely a typing error.
 MAX_NODES: Final = 1000
-# A client is a process like a node; one can open thousands of connections.
-MAX_CLIENTS: Final = 100
-FIRST_CLIENT_OFFSET: Final = 10
 # Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
 # processor time a node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
@@ -240,15 +237,15 @@ def load_spec(
     machines = [gateway, control_plane_ip, etcd_ip, *(node.ip for node in node_specs)]
     pool = read_pool(top, node_network, machines, by_default=behaviors.has_default_balancer_pool)
     addons = read_addons(Fields(top.get("addons", {}), "addons"))
-    client_count = top.number("clients", 0, 0, MAX_CLIENTS)
-    if clients is not None:
-        client_count = Fields({"clients": clients}, TOP).number("clients", 0, 0, MAX_CLIENTS)
     client_specs: tuple[NodeSpec, ...] = ()
-    if client_count:
+    if client_count := read_client_count(top, clients):
         # Clients keep their addresses when nodes of the file are removed.
         every_node = (*node_specs, *_nodes(asked, node_network, gateway, zone_spec))
         taken = {*machines, *(ip for node in every_node for ip in (node.ip, node.gateway))}
-        client_specs = _clients(client_count, node_network, gateway, taken, pool)
+        client_specs = tuple(
+            NodeSpec(f"client-{at}", ip, node_network, gateway, has_kubelet=False, is_client=True)
+            for at, ip in enumerate(client_addresses(client_count, node_network, taken, pool))
+        )
     _declare_custom_fields(top, etcd)
     top.refuse_unknown()
     spec = ClusterSpec(
@@ -438,25 +435,6 @@ def _nodes(value: object, network: Prefix, gateway: int, zones: Zones) -> tuple[
         raise UsageError(f"nodes: at most {MAX_NODES} are supported on one host, got {count}")
     items = [{}] * count if isinstance(value, int) else value
     return tuple(_node(item, at, network, gateway, zones) for at, item in enumerate(items))
-
-
-def _clients(
-    count: int, network: Prefix, gateway: int, taken: Collection[int], pool: Prefix | None
-) -> tuple[NodeSpec, ...]:
-    """Return the clients, at the free addresses from FIRST_CLIENT_OFFSET on, then below it."""
-    hosts = range(network.network + 1, network.broadcast)
-    ordered = itertools.chain(hosts[FIRST_CLIENT_OFFSET - 1 :], hosts[: FIRST_CLIENT_OFFSET - 1])
-    free = (ip for ip in ordered if ip not in taken and not (pool and ip in pool))
-    clients = tuple(
-        NodeSpec(f"client-{number}", ip, network, gateway, has_kubelet=False, is_client=True)
-        for number, ip in enumerate(itertools.islice(free, count))
-    )
-    if len(clients) < count:
-        raise UsageError(
-            f"clients: nodeNetwork.cidr {network} has only {len(clients)} free addresses for "
-            f"{count} clients; use a shorter prefix"
-        )
-    return clients
 
 
 def _node(item: object, index: int, network: Prefix, gateway: int, zones: Zones) -> NodeSpec:
