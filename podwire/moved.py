@@ -209,6 +209,21 @@ _GROUPED: Final = (
     ("emulator.net.stack.netfilter", "emulator.net.stack.netfilter", "unread>lazy"),
     ("etcd.core", "etcd.core.encoding", "bbolt crc32c gateway_json gojson protowire"),
     ("etcd.server", "etcd.server.crypto", "auth_hash>passwords auth_jwt>jwt selfcert"),
+    ("emulator.userland.dns", "emulator.userland.dns", "asking>queries"),
+    ("emulator.userland.images.agnhost", "emulator.userland.images.agnhost", "asking>http_client"),
+    (
+        "emulator.userland.shell.commands.dns",
+        "emulator.userland.shell.commands.dns",
+        "question>query",
+    ),
+    (
+        "emulator.userland.shell.commands.kubectl.core",
+        "emulator.userland.shell.commands.kubectl.core",
+        "made>generators",
+    ),
+    ("emulator.userland.nginx.core", "emulator.userland.nginx.core", "answer>response"),
+    ("emulator.userland.redis.core", "emulator.userland.redis.core", "refusals>rejections"),
+    ("agents.kubelet", "agents.kubelet", "volume_folders>volume_directories"),
 )
 
 

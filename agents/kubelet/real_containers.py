@@ -29,7 +29,7 @@ from podwire.agents.kubelet.core.real_pods import (
     why_not_started,
 )
 from podwire.agents.kubelet.program_streams import Streams
-from podwire.agents.kubelet.volume_folders import directory_of, let_all_write
+from podwire.agents.kubelet.volume_directories import directory_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.linux.cgroups import CpuCgroups, delegated_group
 from podwire.emulator.host.linux.core.remedies import explain

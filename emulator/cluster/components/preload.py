@@ -74,7 +74,7 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Ro
     if is_large:
         # Cluster DNS.  A node that needs it reports an import error.
         with contextlib.suppress(ImportError, OSError):
-            import podwire.emulator.userland.dns.asking
+            import podwire.emulator.userland.dns.queries
             import podwire.emulator.userland.images.coredns  # noqa: F401
     # A profile can record only the code that is loaded before the fork.
     if len(plan.nodes) > FEW_NODES or (is_enabled() and not file.profile.is_current):

@@ -53,7 +53,7 @@ MODULES: Final = (
     "yaml",
     # Cluster DNS, which every cluster has, and what signs tokens.
     "jwt",
-    "podwire.emulator.userland.dns.asking",
+    "podwire.emulator.userland.dns.queries",
     "podwire.emulator.userland.images.coredns",
     *(f"podwire.emulator.userland.dns.core.plugins.{name}" for name in DNS_PLUGINS),
 )

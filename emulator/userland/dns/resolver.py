@@ -34,7 +34,7 @@ class Resolver:
         if found := self._from_hosts(name):
             return found
         # Many nodes never ask, and it takes 3 MB.
-        from podwire.emulator.userland.dns.asking import look_up
+        from podwire.emulator.userland.dns.queries import look_up
 
         config = self._text("/etc/resolv.conf")
         return await look_up(self._network, name, config, self._libc, self._rng)

@@ -14,14 +14,14 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.tls.webhooks import trusting
 from podwire.emulator.net.aio.stack_http import ClientClosedError, while_connected
 from podwire.emulator.userland.nginx import connections
-from podwire.emulator.userland.nginx.core.answer import (
+from podwire.emulator.userland.nginx.core.capacity import Bodies, Connections
+from podwire.emulator.userland.nginx.core.proxy import relayed, request_headers
+from podwire.emulator.userland.nginx.core.response import (
     NO_ANSWER,
     Attempt,
     Forward,
     Response,
 )
-from podwire.emulator.userland.nginx.core.capacity import Bodies, Connections
-from podwire.emulator.userland.nginx.core.proxy import relayed, request_headers
 from podwire.emulator.userland.nginx.core.site import ACCESS_LOG, ERROR_LOG, Site
 from podwire.emulator.userland.nginx.core.variables import Request
 from podwire.emulator.userland.nginx.pages import error_time

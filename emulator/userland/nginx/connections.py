@@ -16,18 +16,18 @@ from aiohttp import web
 from multidict import CIMultiDict
 
 from podwire.emulator.net.aio.stack_http import KEEPALIVE_S, ExactResponse
-from podwire.emulator.userland.nginx.core.answer import NO_ANSWER, FilePart
 from podwire.emulator.userland.nginx.core.request_head import (
     MAX_HEAD_BYTES,
     RequestHead,
     parse_head,
 )
+from podwire.emulator.userland.nginx.core.response import NO_ANSWER, FilePart
 from podwire.emulator.userland.workloads.web_site import PART_BYTES
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from podwire.emulator.userland.nginx.core.answer import Headers, Response
+    from podwire.emulator.userland.nginx.core.response import Headers, Response
     from podwire.emulator.userland.workloads.context import Files
 
 # Writing this much to an empty buffer never pauses a transport.

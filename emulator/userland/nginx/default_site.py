@@ -13,7 +13,7 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx import connections
-from podwire.emulator.userland.nginx.core.answer import FilePart, Response
+from podwire.emulator.userland.nginx.core.response import FilePart, Response
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.web_site import byte_range, log_time, path_of, type_of
@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
     from aiohttp import web
 
-    from podwire.emulator.userland.nginx.core.answer import Headers
     from podwire.emulator.userland.nginx.core.request_head import RequestHead
+    from podwire.emulator.userland.nginx.core.response import Headers
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 DOCUMENT_ROOT: Final = "/usr/share/nginx/html"

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet import real_containers
 from podwire.agents.kubelet.real_containers import RealContainers
-from podwire.agents.kubelet.volume_folders import directory_of
+from podwire.agents.kubelet.volume_directories import directory_of
 from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.shell.files import MemoryFiles
 

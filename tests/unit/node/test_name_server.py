@@ -16,8 +16,8 @@ from podwire.agents.node.gateway.name_server import MAX_WAITING, NameServer
 from podwire.emulator.net.aio.kernel_driver import KernelDriver
 from podwire.emulator.net.aio.stack import StackNetwork
 from podwire.emulator.net.stack.kernel import Kernel
-from podwire.emulator.userland.dns.asking import look_up
 from podwire.emulator.userland.dns.exchange import send_queries
+from podwire.emulator.userland.dns.queries import look_up
 from tests.support.outside_names import HERE, LONG, outside_names
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import posixpath
 import ssl
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.images.agnhost.asking import os_reason
+from podwire.emulator.userland.images.agnhost.http_client import os_reason
 from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
 
 if TYPE_CHECKING:

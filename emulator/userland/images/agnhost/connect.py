@@ -7,15 +7,15 @@ import errno
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import split_host_port
-from podwire.emulator.userland.images.agnhost.asking import (
+from podwire.emulator.userland.images.agnhost.core.command_line import Flag
+from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
+from podwire.emulator.userland.images.agnhost.datagrams import exchange_datagram
+from podwire.emulator.userland.images.agnhost.http_client import (
     RequestError,
     address_of_name,
     connect_reason,
     os_reason,
 )
-from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
-from podwire.emulator.userland.images.agnhost.datagrams import exchange_datagram
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.images.agnhost.core.command_line import Options

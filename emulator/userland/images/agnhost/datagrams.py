@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.images.agnhost.asking import RequestError, os_reason
+from podwire.emulator.userland.images.agnhost.http_client import RequestError, os_reason
 
 if TYPE_CHECKING:
     from collections.abc import Callable

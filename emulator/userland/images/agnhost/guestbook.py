@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.images.agnhost.asking import (
+from podwire.emulator.userland.images.agnhost.core.command_line import Flag
+from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port
+from podwire.emulator.userland.images.agnhost.core.guest_store import GuestStore, GuestStoreError
+from podwire.emulator.userland.images.agnhost.http_client import (
     RequestError,
     address_of_name,
     send_request,
 )
-from podwire.emulator.userland.images.agnhost.core.command_line import Flag
-from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map, parse_port
-from podwire.emulator.userland.images.agnhost.core.guest_store import GuestStore, GuestStoreError
 from podwire.emulator.userland.images.agnhost.serving import (
     error_response,
     fatal,

@@ -6,12 +6,6 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import split_host_port
-from podwire.emulator.userland.images.agnhost.asking import (
-    RequestError,
-    address_of_name,
-    connect_reason,
-    os_reason,
-)
 from podwire.emulator.userland.images.agnhost.core.close_wait import (
     CLIENT,
     SERVER,
@@ -22,6 +16,12 @@ from podwire.emulator.userland.images.agnhost.core.close_wait import (
 )
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
+from podwire.emulator.userland.images.agnhost.http_client import (
+    RequestError,
+    address_of_name,
+    connect_reason,
+    os_reason,
+)
 from podwire.emulator.userland.images.agnhost.serving import (
     error_response,
     fatal,

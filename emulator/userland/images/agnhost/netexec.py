@@ -6,17 +6,17 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import join_host_port
-from podwire.emulator.userland.images.agnhost.asking import (
-    RequestError,
-    address_of_name,
-    os_reason,
-    send_request,
-)
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
 from podwire.emulator.userland.images.agnhost.core import netexec as texts
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.go_text import marshal_map
 from podwire.emulator.userland.images.agnhost.datagrams import DatagramResponder, exchange
+from podwire.emulator.userland.images.agnhost.http_client import (
+    RequestError,
+    address_of_name,
+    os_reason,
+    send_request,
+)
 from podwire.emulator.userland.images.agnhost.serving import (
     client_of,
     error_response,

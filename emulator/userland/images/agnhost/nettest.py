@@ -7,9 +7,9 @@ import json
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.userland.images.agnhost.asking import RequestError, send_request
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag
 from podwire.emulator.userland.images.agnhost.core.peers import PeerState, endpoint_urls
+from podwire.emulator.userland.images.agnhost.http_client import RequestError, send_request
 from podwire.emulator.userland.images.agnhost.serving import (
     EXIT_SIGTERM,
     beside,

@@ -6,9 +6,13 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.kube.apimachinery.gotext import quote
-from podwire.emulator.userland.images.agnhost.asking import RequestError, address_of_name, os_reason
 from podwire.emulator.userland.images.agnhost.core.command_line import Flag, go_int
 from podwire.emulator.userland.images.agnhost.core.go_text import parse_port
+from podwire.emulator.userland.images.agnhost.http_client import (
+    RequestError,
+    address_of_name,
+    os_reason,
+)
 from podwire.emulator.userland.images.agnhost.serving import (
     fatal,
     listen_failed,

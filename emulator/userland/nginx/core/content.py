@@ -8,12 +8,12 @@ import html
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.userland.nginx.core.answer import FilePart
+from podwire.emulator.userland.nginx.core.response import FilePart
 from podwire.emulator.userland.nginx.core.uri import escaped
 from podwire.emulator.userland.workloads.web_site import byte_range
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.nginx.core.answer import Outcome
+    from podwire.emulator.userland.nginx.core.response import Outcome
     from podwire.emulator.userland.nginx.core.scope import Scope
     from podwire.emulator.userland.nginx.core.syntax import Files
     from podwire.emulator.userland.nginx.core.visit import Visit

@@ -9,7 +9,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.nginx.core.arguments import seconds_of
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.nginx.core.answer import Headers
+    from podwire.emulator.userland.nginx.core.response import Headers
     from podwire.emulator.userland.nginx.core.visit import Visit
 
 # The statuses for which ``add_header`` and ``expires`` count without ``always``.

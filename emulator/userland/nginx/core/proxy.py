@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.nginx.core.answer import Forward
 from podwire.emulator.userland.nginx.core.arguments import seconds_of
 from podwire.emulator.userland.nginx.core.config import host_and_port
 from podwire.emulator.userland.nginx.core.content import with_charset
+from podwire.emulator.userland.nginx.core.response import Forward
 from podwire.emulator.userland.nginx.core.scope import Location
 from podwire.emulator.userland.nginx.core.uri import escaped
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.nginx.core.answer import Headers, Outcome
+    from podwire.emulator.userland.nginx.core.response import Headers, Outcome
     from podwire.emulator.userland.nginx.core.scope import Scope
     from podwire.emulator.userland.nginx.core.syntax import Directive
     from podwire.emulator.userland.nginx.core.visit import Visit

@@ -8,7 +8,7 @@ from podwire.emulator.userland.nginx.core.template import pattern, template
 from podwire.emulator.userland.nginx.core.uri import escaped_word
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.nginx.core.answer import Outcome
+    from podwire.emulator.userland.nginx.core.response import Outcome
     from podwire.emulator.userland.nginx.core.scope import Scope
     from podwire.emulator.userland.nginx.core.syntax import Directive
     from podwire.emulator.userland.nginx.core.visit import Visit

@@ -7,7 +7,6 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import address_or_none, prefix_or_none
-from podwire.emulator.userland.nginx.core.answer import NO_ANSWER, Attempt, FilePart, Response
 from podwire.emulator.userland.nginx.core.arguments import bytes_of
 from podwire.emulator.userland.nginx.core.content import (
     content_type,
@@ -18,6 +17,7 @@ from podwire.emulator.userland.nginx.core.content import (
 )
 from podwire.emulator.userland.nginx.core.headers import ordered_headers
 from podwire.emulator.userland.nginx.core.proxy import forward
+from podwire.emulator.userland.nginx.core.response import NO_ANSWER, Attempt, FilePart, Response
 from podwire.emulator.userland.nginx.core.rewrite import Rewriter
 from podwire.emulator.userland.nginx.core.scope import Choice, Location, Scope
 from podwire.emulator.userland.nginx.core.template import template
@@ -26,9 +26,9 @@ from podwire.emulator.userland.nginx.core.variables import value_of
 from podwire.emulator.userland.nginx.pages import TITLES, error_body, error_time
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.nginx.core.answer import Headers, Outcome
     from podwire.emulator.userland.nginx.core.config import Server
     from podwire.emulator.userland.nginx.core.maps import Map
+    from podwire.emulator.userland.nginx.core.response import Headers, Outcome
     from podwire.emulator.userland.nginx.core.site import Site
     from podwire.emulator.userland.nginx.core.syntax import Directive
     from podwire.emulator.userland.nginx.core.variables import Request

@@ -16,7 +16,7 @@ from podwire.emulator.userland.redis.core.link import LinkError, MasterLink
 from podwire.emulator.userland.redis.core.log import NOTICE, WARNING, log_line
 from podwire.emulator.userland.redis.core.names import quoted, replica_name
 from podwire.emulator.userland.redis.core.rdb import dump, load
-from podwire.emulator.userland.redis.core.refusals import (
+from podwire.emulator.userland.redis.core.rejections import (
     WEB_CLIENT,
     WEB_WORDS,
     arity_fits,

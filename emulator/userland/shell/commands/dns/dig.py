@@ -12,7 +12,7 @@ import dns.rdatatype
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.dns.dig_options import NotEmulatedError, parse
 from podwire.emulator.userland.shell.commands.dns.message_text import header, records, sections
-from podwire.emulator.userland.shell.commands.dns.question import (
+from podwire.emulator.userland.shell.commands.dns.query import (
     NoAnswerError,
     candidates,
     config_of,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from dns.message import Message
 
     from podwire.emulator.userland.shell.commands.dns.dig_options import Options
-    from podwire.emulator.userland.shell.commands.dns.question import QueryResult
+    from podwire.emulator.userland.shell.commands.dns.query import QueryResult
 
 VERSION: Final = "9.18.49"
 USAGE: Final = """\

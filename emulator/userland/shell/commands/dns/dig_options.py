@@ -11,7 +11,7 @@ import dns.rdatatype
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.dns.message_text import Style
-from podwire.emulator.userland.shell.commands.dns.question import (
+from podwire.emulator.userland.shell.commands.dns.query import (
     BUFFER_BYTES,
     QuerySettings,
     reverse_name,

@@ -46,7 +46,7 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
 
 async def look_up(ctx: ShellContext, key: str) -> tuple[str, list[str]]:
     """The canonical name and the addresses, as programs get them; raises socket.gaierror."""
-    from podwire.emulator.userland.dns.asking import find, name_of
+    from podwire.emulator.userland.dns.queries import find, name_of
 
     def read(path: str) -> str:
         try:

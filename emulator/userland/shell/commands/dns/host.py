@@ -16,7 +16,7 @@ from podwire.emulator.userland.shell.commands.dns.message_text import (
     records,
     sections,
 )
-from podwire.emulator.userland.shell.commands.dns.question import (
+from podwire.emulator.userland.shell.commands.dns.query import (
     NoAnswerError,
     QuerySettings,
     candidates,
@@ -29,7 +29,7 @@ from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import ResolveError
 
 if TYPE_CHECKING:
-    from podwire.emulator.userland.shell.commands.dns.question import QueryResult
+    from podwire.emulator.userland.shell.commands.dns.query import QueryResult
 
 VERSION: Final = "9.18.49"
 _TAKE_VALUE: Final = "tcpWRNm"

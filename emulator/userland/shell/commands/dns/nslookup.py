@@ -9,7 +9,7 @@ from dns.rdatatype import AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT, A
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.dns.dig_options import class_of, type_of
-from podwire.emulator.userland.shell.commands.dns.question import (
+from podwire.emulator.userland.shell.commands.dns.query import (
     NoAnswerError,
     QuerySettings,
     candidates,
@@ -24,7 +24,7 @@ from podwire.emulator.userland.shell.names import ResolveError
 if TYPE_CHECKING:
     from dns.rrset import RRset
 
-    from podwire.emulator.userland.shell.commands.dns.question import QueryResult
+    from podwire.emulator.userland.shell.commands.dns.query import QueryResult
 
 BUSYBOX_USAGE: Final = """\
 BusyBox v1.36.1 (2024-06-10 07:11:47 UTC) multi-call binary.

@@ -10,7 +10,7 @@ import socket
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.dns.getent import look_up
-from podwire.emulator.userland.shell.commands.dns.question import config_of
+from podwire.emulator.userland.shell.commands.dns.query import config_of
 from podwire.emulator.userland.shell.context import Command, ShellContext
 
 USAGE: Final = """\

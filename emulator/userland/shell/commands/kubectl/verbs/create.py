@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.userland.shell.commands.kubectl.core import applying, made, output
+from podwire.emulator.userland.shell.commands.kubectl.core import applying, output
+from podwire.emulator.userland.shell.commands.kubectl.core import generators as made
 from podwire.emulator.userland.shell.commands.kubectl.core.arguments import Option
 from podwire.emulator.userland.shell.commands.kubectl.core.failures import describe_api_error
 from podwire.emulator.userland.shell.commands.kubectl.core.kinds import of_object
