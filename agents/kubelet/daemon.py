@@ -1,7 +1,7 @@
 """The kubelet as a daemon: informers, a worker for each pod, its Node (``own_node.py``), its API.
 
-A pod that starts causes a token, one or two statuses and three events, whatever the numbers of pods
-and nodes are.  Those of several pods go together while the API server is busy.
+Starting a pod costs a token, one or two status updates and three events, regardless of cluster
+size.  The requests of several pods are batched while the API server is busy.
 """
 
 from __future__ import annotations

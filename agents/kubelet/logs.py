@@ -3,8 +3,8 @@
 ``var/log/pods/<ns>_<pod>_<uid>/<container>/<restart>.log``, lines of
 ``2016-10-06T00:17:09.669794202Z stdout F text`` (CRI kubelet-cri-logging.md).
 
-Paths are texts: pathlib interns each pod's name, and some thousand of these make a node copy the
-table of 2 MB that it shares with all others.
+Paths are strings: pathlib interns each pod's name, and a few thousand names make a node copy the 2
+MB table of interned strings that all nodes share.
 """
 
 from __future__ import annotations

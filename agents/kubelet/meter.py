@@ -1,4 +1,4 @@
-"""Measures what the pods of a node use, for ``kubectl top`` and autoscalers."""
+"""Measures the resource usage of a node's pods, for ``kubectl top`` and autoscalers."""
 
 from __future__ import annotations
 

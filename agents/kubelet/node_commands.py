@@ -1,4 +1,4 @@
-"""Commands of a node's shell that look into its containers; imported when they are first used."""
+"""Node shell commands that inspect containers; imported on first use."""
 
 from __future__ import annotations
 

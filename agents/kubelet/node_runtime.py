@@ -1,4 +1,4 @@
-"""What all pod workers of a node share."""
+"""State shared by all pod workers of a node."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Sockets of pods for programs that run outside of the cluster, as tests do.
+"""Pod sockets for programs that run outside the cluster, such as tests.
 
-A program takes part in a running container: it has the container's addresses, names and DNS, and
-its sockets are reset when the container ends.
+The program joins a running container: it uses the container's addresses, hostnames and DNS, and
+its sockets are reset when the container exits.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Runs the probes of one container until it ends.
+"""Runs the probes of one container until the container exits.
 
-A program that has just started is probed for readiness again and again, at first soon, instead of
-once in each period.  The real kubelet has the same effect: it probes a container that is not ready
-whenever it looks at its pod.
+A newly started program is probed for readiness repeatedly, at short intervals at first, instead of
+once per period.  The real kubelet has the same effect: it probes an unready container on every
+pod sync.
 """
 
 from __future__ import annotations

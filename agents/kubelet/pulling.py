@@ -1,4 +1,4 @@
-"""Gets the image of a container, with the kubelet's events, states and backoffs."""
+"""Pulls the image of a container, with the kubelet's events, states and backoffs."""
 
 from __future__ import annotations
 

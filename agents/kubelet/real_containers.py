@@ -1,6 +1,6 @@
-"""Containers whose images are real: their programs are processes of this machine.
+"""Containers with real images, whose programs are host processes.
 
-To the kubelet they are containers like the built-in ones.
+The kubelet manages them like built-in containers.
 """
 
 from __future__ import annotations

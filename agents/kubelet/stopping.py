@@ -1,4 +1,4 @@
-"""Ends the containers of a pod: preStop hooks, signals, and SIGKILL after the grace."""
+"""Stops a pod's containers: preStop hooks, signals, and SIGKILL after the grace period."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The files of volumes as real folders, for programs that are real processes."""
+"""Materializes volumes as host directories, for programs that are real processes."""
 
 from __future__ import annotations
 

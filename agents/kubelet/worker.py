@@ -1,6 +1,6 @@
 """The pod worker: runs one pod according to its spec.
 
-Every change (a new spec, an ended container, a probe's result, the end of a backoff) wakes the
+Every change (a new spec, a container's exit, a probe's result, the end of a backoff) wakes the
 worker, which then computes all actions for the pod and applies them.
 """
 

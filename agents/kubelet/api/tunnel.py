@@ -1,6 +1,6 @@
 """``/tunnel/HOST/PORT``: a connection into the emulated network, for the API server.
 
-What goes through it is between the API server and the program at its other end, mostly TLS.
+The tunnel relays opaque bytes, mostly TLS, between the API server and the target program.
 """
 
 from __future__ import annotations

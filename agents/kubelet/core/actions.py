@@ -1,7 +1,7 @@
 """Computes the next actions for one pod from its spec and its recorded state (pure).
 
-Like kuberuntime's computePodActions: init containers start one after the other, then all others
-together; a container that ended is restarted according to the restart policy and its backoff.
+Like kuberuntime's computePodActions: init containers start sequentially, then all others
+concurrently; a container that exited is restarted according to the restart policy and its backoff.
 Ephemeral containers start at any time, once.
 """
 

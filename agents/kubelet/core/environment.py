@@ -1,7 +1,7 @@
 """A container's environment variables (pure).
 
 Order and precedence follow kubelet_pods.go makeEnvironmentVariables: image, services, envFrom,
-env; ``$(NAME)`` is expanded with what came before, as in third_party/forked/golang/expansion.
+env; ``$(NAME)`` is expanded with earlier variables, as in third_party/forked/golang/expansion.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""A gRPC probe: one question to the health service of a container, without IO.
+"""A gRPC probe: one request to a container's health service, without I/O.
 
-The texts are those of the kubelet (pkg/probe/grpc/grpc.go).
+The messages are the real kubelet's (pkg/probe/grpc/grpc.go).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Termination messages: what a program says last, or its log if it says nothing (pure).
+"""Termination messages: the message that a program wrote, or else its log (pure).
 
 Sources: kubernetes, pkg/kubelet/kuberuntime/kuberuntime_container.go and kubelet/status.
 """

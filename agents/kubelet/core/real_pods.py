@@ -1,4 +1,4 @@
-"""What a pod wants of a real container, in the words of the runner (pure)."""
+"""Translates a pod's spec into the runner's settings for a real container (pure)."""
 
 from __future__ import annotations
 

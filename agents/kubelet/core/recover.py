@@ -1,8 +1,8 @@
 """Restores the record of a pod from its last reported status, after a restart (pure).
 
 All sandboxes live in the node's process, so after a restart no container is running.  Containers
-that ran are recorded as ended with exit code 255 and reason Unknown, as containerd reports them
-after a reboot, so that their restart is counted.  Containers that had ended keep their state.
+that ran are recorded as terminated with exit code 255 and reason Unknown, as containerd reports
+them after a reboot, so that their restart is counted.  Containers that had exited keep their state.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Processor use as a rate, from totals that are noted now and then; pure.
+"""Computes CPU usage rates from periodic samples of CPU time (pure).
 
-The answer has the form of the real kubelet's /stats/summary
+The response has the format of the real kubelet's /stats/summary
 (k8s.io/kubelet/pkg/apis/stats/v1alpha1).
 """
 

@@ -1,6 +1,6 @@
 """The status a pod reports (pure).
 
-After pkg/kubelet/kubelet_pods.go generateAPIPodStatus and status/generate.go.
+Follows pkg/kubelet/kubelet_pods.go generateAPIPodStatus and status/generate.go.
 """
 
 from __future__ import annotations

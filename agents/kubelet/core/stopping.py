@@ -1,7 +1,7 @@
-"""When the containers of a pod get SIGTERM and SIGKILL (pure).
+"""Decides when a pod's containers get SIGTERM and SIGKILL (pure).
 
-After kuberuntime's killContainer: first the preStop hook, then, for sidecars, the turn, then the
-signal; each takes its whole seconds off the grace.
+Follows kuberuntime's killContainer: the preStop hook, then for sidecars the wait for the other
+containers, then the signal.  Each step's duration in whole seconds shortens the grace period.
 """
 
 from __future__ import annotations

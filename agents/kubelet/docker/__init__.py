@@ -1,5 +1,5 @@
-"""What a node's user sees of its containers: docker, as until 2020, and nsenter.
+"""Container tools on a node: docker (as used until 2020), crictl and nsenter.
 
-They are commands of the node's shell and read the kubelet's own records, as there is no other
+These commands of the node's shell read the kubelet's records, since there is no separate
 container runtime.
 """

@@ -1,6 +1,6 @@
 """crictl on a node: ps, pods, images, inspect, inspectp, logs, exec, stop and version.
 
-It took docker's place when kubelets stopped to use docker; the containers are the same.
+crictl replaced docker when the kubelet dropped it; both show the same containers.
 """
 
 from __future__ import annotations

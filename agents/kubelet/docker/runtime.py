@@ -1,4 +1,4 @@
-"""The containers of a node, as docker and nsenter find them."""
+"""Looks up a node's containers for docker and nsenter."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Names of the cluster: CoreDNS's server, and the resolver of pods.
+"""Cluster DNS: the CoreDNS server and the pods' resolver.
 
-``core/`` thinks: messages, the Corefile, plugins, the resolver's search list.  ``server.py`` and
-``resolver.py`` are their sockets.
+``core/`` has the logic: messages, the Corefile, plugins, the search list.  ``listener.py``,
+``exchange.py`` and ``resolver.py`` do the I/O.
 """

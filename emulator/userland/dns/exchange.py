@@ -1,4 +1,4 @@
-"""Questions and their answers over the emulated network, by UDP or TCP."""
+"""Sends DNS queries and receives responses over the emulated network, by UDP or TCP."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Asks name servers on behalf of a program."""
+"""Queries name servers on behalf of a program."""
 
 from __future__ import annotations
 

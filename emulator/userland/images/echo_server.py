@@ -1,4 +1,4 @@
-"""jmalloc/echo-server: answers with the request, over HTTP and WebSocket."""
+"""jmalloc/echo-server: echoes the request, over HTTP and WebSocket."""
 
 from __future__ import annotations
 

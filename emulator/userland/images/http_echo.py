@@ -1,4 +1,4 @@
-"""HashiCorp's http-echo: answers every request with the same text."""
+"""HashiCorp's http-echo: responds to every request with the same text."""
 
 from __future__ import annotations
 

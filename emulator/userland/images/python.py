@@ -1,6 +1,6 @@
-"""Python, as far as ``python -m http.server``: no other module and no script runs.
+"""Python, limited to ``python -m http.server``: no other module and no script runs.
 
-Requests are parsed, refused and logged by the standard library's own handler.
+Requests are parsed, rejected and logged by the standard library's own handler.
 """
 
 from __future__ import annotations

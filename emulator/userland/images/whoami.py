@@ -1,4 +1,4 @@
-"""Traefik's whoami: answers with the details of the request and of the pod."""
+"""Traefik's whoami: responds with the details of the request and of the pod."""
 
 from __future__ import annotations
 

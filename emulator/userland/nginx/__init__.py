@@ -1,1 +1,1 @@
-"""nginx: its default site, and a server that obeys configuration files."""
+"""nginx: its default site, and a server driven by configuration files."""

@@ -1,4 +1,4 @@
-"""nginx's command line, and what it does besides serving: tests, signals, the background."""
+"""nginx's command line and its other modes: configuration tests, signals, daemonizing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""nginx's own pages and times: what its default site and configured ones have in common."""
+"""Built-in pages and time formats, shared by the default site and configured sites."""
 
 from __future__ import annotations
 

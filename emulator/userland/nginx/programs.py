@@ -1,6 +1,6 @@
 """nginx as a container's program.
 
-Most pods run it as the image does.  What only others need is imported when they start.
+Most pods use the image's defaults, so the code for other configurations is imported lazily.
 """
 
 from __future__ import annotations

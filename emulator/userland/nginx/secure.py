@@ -1,4 +1,4 @@
-"""TLS of an emulated nginx: each server's certificate, and which of them a client gets."""
+"""TLS for emulated nginx: each server's certificate, and its selection for a client."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Reads and writes tar archives piece by piece, so that they may be of any size.
+"""Reads and writes tar archives as streams, so their size is unlimited.
 
-``tarfile`` wants files that it can wait for, which an event loop does not have; it still makes and
-parses the headers.
+``tarfile`` needs blocking files, which an event loop cannot use; it only encodes and parses the
+headers.
 """
 
 from __future__ import annotations

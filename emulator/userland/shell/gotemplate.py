@@ -1,4 +1,4 @@
-"""Go's text/template, as far as people use it with ``--format``.
+"""The subset of Go's text/template that is commonly used with ``--format``.
 
 Fields, ``json``, ``index``, ``len``, ``range``, ``if``, ``else`` and ``end``.
 """

@@ -1,4 +1,4 @@
-"""A hostPath volume: a directory or file of the node, as the node and its pods have it now."""
+"""A hostPath volume: a live view of a node's directory or file, shared with its pods."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The files of a persistent volume: those of a pod's volume, which are also on the node's disk."""
+"""The files of a persistent volume: a pod volume that is also stored on the node's disk."""
 
 from __future__ import annotations
 

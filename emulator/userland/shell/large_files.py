@@ -1,7 +1,7 @@
-"""The content of a pod's large files: on disk, without a name there.
+"""Stores a pod's large files in unlinked files on disk.
 
-So it is never in memory as a whole, and goes with the last reference to it, also when the process
-is killed.  Zeros take no room: they become a hole in the file.
+The content is never entirely in memory and is freed with its last reference, even if the process
+is killed.  Zeros use no space: they become holes in a sparse file.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Regular expressions of POSIX, basic and extended, in Python's syntax.
+"""POSIX basic and extended regular expressions, translated to Python's syntax.
 
-An alternative matches as in Python: the first that fits, not the longest.
+Alternation works as in Python: the first match wins, not the longest.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Users and groups by their names, as /etc/passwd and /etc/group have them."""
+"""Looks up users and groups by name in /etc/passwd and /etc/group."""
 
 from __future__ import annotations
 

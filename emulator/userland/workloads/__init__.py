@@ -1,1 +1,1 @@
-"""The parts of images: their description, the interface of programs, the registry."""
+"""Building blocks of images: their description, the program interface, the registry."""

@@ -1,4 +1,4 @@
-"""What programs of one node follow of the cluster: each collection is watched once for all."""
+"""API watches shared by the programs of one node: one watch per collection."""
 
 from __future__ import annotations
 

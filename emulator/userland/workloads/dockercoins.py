@@ -1,4 +1,4 @@
-"""What the images of DockerCoins have in common: their tags, and how they name a new one."""
+"""Shared by the DockerCoins images: their tags, and the naming of a new one."""
 
 from __future__ import annotations
 

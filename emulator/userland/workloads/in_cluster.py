@@ -1,4 +1,4 @@
-"""The API server as every program in a pod finds it: by variables and the service account."""
+"""In-cluster API server access, from environment variables and the service account."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""HTTP servers written for Node, as its module ``http`` answers."""
+"""HTTP servers written for Node.js, with the responses of its ``http`` module."""
 
 from __future__ import annotations
 

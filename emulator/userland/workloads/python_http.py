@@ -1,4 +1,4 @@
-"""HTTP servers written in Python, as http.server and Werkzeug answer and log: HTTP/1.0."""
+"""Python HTTP servers, with the responses and logs of http.server and Werkzeug: HTTP/1.0."""
 
 from __future__ import annotations
 

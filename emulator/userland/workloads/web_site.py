@@ -1,4 +1,4 @@
-"""What web servers with files have in common: paths, types, ranges, the date of access logs."""
+"""Shared by static file servers: paths, types, ranges, the access log's date format."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Names, tables and documents of docker; pure."""
+"""Docker's container names, tables and JSON documents (pure)."""

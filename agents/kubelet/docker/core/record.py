@@ -1,4 +1,4 @@
-"""One container as docker knows it, with the name that the kubelet gives it."""
+"""Docker's view of one container, with the name that the kubelet assigns."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""DNS without sockets and clocks; dnspython encodes the messages."""
+"""DNS logic without sockets or clocks; dnspython encodes the messages."""

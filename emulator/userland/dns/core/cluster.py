@@ -1,6 +1,6 @@
-"""The names of a cluster's Services and pods: what CoreDNS's plugin ``kubernetes`` answers.
+"""The DNS names of Services and pods, served by CoreDNS's ``kubernetes`` plugin.
 
-``ClusterNames`` is told of the API server's objects, and keeps of each what names need.
+``ClusterNames`` receives the API server's objects and stores the fields that DNS needs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reads requests and writes replies, and remembers both: programs ask the same again and again."""
+"""Decodes requests and encodes replies; caches both, since programs repeat their queries."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The Corefile: server blocks, each with the directives of its plugins.
 
-As Caddy's parser, which CoreDNS uses: words, quotes, comments, braces that open at the end of a
-line, ``{$NAME}`` for variables of the environment, snippets and ``import``.
+Follows Caddy's parser, which CoreDNS uses: words, quotes, comments, braces that open at the end of
+a line, ``{$NAME}`` for environment variables, snippets and ``import``.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The resolver of a program: from a name and resolv.conf to addresses, as its libc does it.
+"""A program's stub resolver: resolves a name according to resolv.conf, as its libc would.
 
-glibc and musl differ in the order of the search list, in what ends it, and in their error texts.
+glibc and musl differ in search order, in when the search stops, and in their error messages.
 """
 
 from __future__ import annotations

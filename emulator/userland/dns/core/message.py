@@ -1,4 +1,4 @@
-"""Requests and replies of a DNS server, between their bytes and the plugins."""
+"""DNS requests and replies: conversion between the wire format and the plugins' types."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a plugin of the DNS server is, and how the plugins of a server block work together."""
+"""The interface of DNS server plugins, and the plugin chain of a server block."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Shorter ways to dnspython's record data, which every answer needs."""
+"""Shortcuts for dnspython's record data, which every response needs."""
 
 from __future__ import annotations
 

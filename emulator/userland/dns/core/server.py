@@ -1,4 +1,4 @@
-"""The server of a Corefile: its ports, the zones there, and the plugins of each zone."""
+"""The server that a Corefile defines: its ports, their zones, and each zone's plugins."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""connect: tries to reach a port and says in one word why it cannot."""
+"""connect: connects to a port and reports the cause of a failure in one word."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""UDP as agnhost's programs use it: a server that answers, and one question with its answer."""
+"""UDP for agnhost's programs: a responding server, and a single request with its reply."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Go's HTTP client, as far as the programs of agnhost use it."""
+"""The subset of Go's HTTP client that agnhost's programs use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""inclusterclient: asks the API server for its health with the pod's own account."""
+"""inclusterclient: checks the API server's health with the pod's service account."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""mounttest: what a pod sees of its volumes."""
+"""mounttest: reports how volumes appear inside a pod."""
 
 from __future__ import annotations
 

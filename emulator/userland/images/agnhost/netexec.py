@@ -1,4 +1,4 @@
-"""netexec: a server over HTTP and UDP that tells who asks, and asks others."""
+"""netexec: an HTTP and UDP server that reports its client and sends requests to other servers."""
 
 from __future__ import annotations
 

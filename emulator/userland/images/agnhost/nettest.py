@@ -1,4 +1,4 @@
-"""nettest: pods of one Service that look for each other and tell whether all have met."""
+"""nettest: the pods of one Service discover each other and report full connectivity."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""no-snat-test and its proxy: whether pods see each other's own addresses."""
+"""no-snat-test and its proxy: check that traffic between pods keeps its source address."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""port-forward-tester and tcp-reset: servers that end their connections in a certain way."""
+"""port-forward-tester and tcp-reset: servers that close connections in specific ways."""
 
 from __future__ import annotations
 

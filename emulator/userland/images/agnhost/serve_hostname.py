@@ -1,4 +1,4 @@
-"""serve-hostname: answers with the pod's name, over HTTP or, in one piece, over TCP and UDP."""
+"""serve-hostname: responds with the pod's name over HTTP, or in one write over TCP and UDP."""
 
 from __future__ import annotations
 

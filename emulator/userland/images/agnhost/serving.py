@@ -1,4 +1,4 @@
-"""What the servers of agnhost share: the log, Go's HTTP answers, listening, ending."""
+"""Shared by agnhost's servers: the log, Go's HTTP responses, listening, shutdown."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""webhook and crd-conversion-webhook: servers that the API server asks."""
+"""webhook and crd-conversion-webhook: servers that the API server calls."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """DockerCoins' worker: random bytes from rng, their hash from hasher, the count into Redis.
 
-It never ends by itself: after any error it waits ten seconds and starts again.
+It never exits: after any error it waits ten seconds and starts again.
 """
 
 from __future__ import annotations

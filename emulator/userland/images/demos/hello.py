@@ -1,4 +1,4 @@
-"""NGINX's demo: says which server answers."""
+"""NGINX's demo: shows which server responded."""
 
 from __future__ import annotations
 

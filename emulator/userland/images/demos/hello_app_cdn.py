@@ -1,4 +1,4 @@
-"""hello-app whose answers may be cached, for tutorials of a content delivery network."""
+"""hello-app with cacheable responses, for CDN tutorials."""
 
 from __future__ import annotations
 

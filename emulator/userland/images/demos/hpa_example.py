@@ -1,4 +1,4 @@
-"""hpa-example, also called php-apache: says OK after some work, for autoscalers to see."""
+"""hpa-example, also called php-apache: responds OK after using CPU time, for autoscalers."""
 
 from __future__ import annotations
 

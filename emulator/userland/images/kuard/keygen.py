@@ -1,7 +1,7 @@
-"""kuard's batch work: it makes keys, or does what a queue asks for.
+"""kuard's batch workload: generates keys, or processes the items of a queue.
 
-The real program computes RSA keys of 4096 bits, which takes a processor some seconds; here a key is
-32 random bytes and a wait of that length.
+The real program computes 4096-bit RSA keys, which takes seconds of CPU time; here a key is 32
+random bytes and a delay of that length.
 """
 
 from __future__ import annotations

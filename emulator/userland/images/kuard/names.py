@@ -1,4 +1,4 @@
-"""kuard's questions to name servers, with replies as text."""
+"""kuard's DNS queries, with replies as text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The paths ``/healthy`` and ``/ready`` of kuard, which fail when told to."""
+"""The paths ``/healthy`` and ``/ready`` of kuard, which fail on request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""network-multitool: network tools, and a web server that says which pod it is."""
+"""network-multitool: network tools, and a web server that identifies its pod."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""From Ingresses to the configuration of nginx."""
+"""Translates Ingresses into an nginx configuration."""

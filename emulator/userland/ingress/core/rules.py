@@ -1,7 +1,7 @@
-"""What the Ingresses of a cluster say, host by host.
+"""The routing rules of a cluster's Ingresses, by host.
 
 Source: kubernetes/ingress-nginx, internal/ingress/controller.  Of two Ingresses with the same host
-and path the older one counts.
+and path the older one wins.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""The configuration of nginx that follows from the rules.
+"""Renders the nginx configuration from the rules.
 
-Whatever users wrote stands in quotes; ``$`` has a meaning only in the target of a rewrite.
+All user input is quoted; ``$`` is special only in the target of a rewrite.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""nginx without sockets: configuration, choice of location and upstream server, answers."""
+"""nginx without sockets: configuration, location and upstream selection, responses."""

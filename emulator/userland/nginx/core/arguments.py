@@ -1,7 +1,7 @@
 """The arguments of nginx's directives: sizes, times, numbers and words.
 
-nginx checks them as soon as it has read the directive.  ``check_arguments`` knows those whose
-meaning no other directive changes; the rest is for ``values.py``.
+nginx checks them as soon as it has read the directive.  ``check_arguments`` validates those that do
+not depend on other directives; ``values.py`` validates the rest.
 """
 
 from __future__ import annotations

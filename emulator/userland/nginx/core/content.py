@@ -1,4 +1,4 @@
-"""Answers from files: types, conditions, ranges, and lists of directories."""
+"""Static file responses: types, conditional requests, ranges and directory listings."""
 
 from __future__ import annotations
 

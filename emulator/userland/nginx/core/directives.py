@@ -1,4 +1,4 @@
-"""nginx's directives: where each may stand, its number of arguments, and what Podwire does with it.
+"""nginx's directives: their allowed contexts, argument counts and support in Podwire.
 
 The table lists those of the modules in the official image.
 """

@@ -1,4 +1,4 @@
-"""The headers of an answer, in the order in which nginx writes them."""
+"""Response headers, in the order in which nginx writes them."""
 
 from __future__ import annotations
 

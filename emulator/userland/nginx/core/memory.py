@@ -1,6 +1,6 @@
-"""Sizes that must fit each other, and shared memory that must be there.
+"""Validates sizes that depend on each other, and required shared memory zones.
 
-nginx checks both when it has read the whole ``http`` block, and names its last line.
+nginx checks both after reading the entire ``http`` block, and reports its last line.
 """
 
 from __future__ import annotations

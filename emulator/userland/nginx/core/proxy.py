@@ -1,4 +1,4 @@
-"""``proxy_pass``: the request to the other server, and its answer to the client."""
+"""``proxy_pass``: the upstream request, and the response to the client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What becomes of a request: an answer, or a request to an upstream server."""
+"""The outcome of a request: a response, or a request to an upstream server."""
 
 from __future__ import annotations
 

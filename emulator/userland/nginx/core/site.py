@@ -1,4 +1,4 @@
-"""A configuration that is in force: which server gets a request, and what is logged of it."""
+"""An active configuration: selects the server for a request and formats its log lines."""
 
 from __future__ import annotations
 

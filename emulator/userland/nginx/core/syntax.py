@@ -1,6 +1,6 @@
 """The language of nginx's configuration files: words, quotes, comments, blocks, ``include``.
 
-Errors have nginx's words and name the line where nginx stands when it finds them: that of the
+Errors use nginx's messages and the line number at which nginx detects them: that of the
 ``;`` or ``{`` that ends a directive.
 """
 

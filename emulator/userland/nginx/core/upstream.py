@@ -1,4 +1,4 @@
-"""Groups of servers: the choice of the next one, and of those that are left out for a while."""
+"""Upstream groups: selects the next server and temporarily skips failed ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The values of directives: what nginx checks of each, and what it says if one is wrong."""
+"""Validates the values of directives, with nginx's error messages."""
 
 from __future__ import annotations
 

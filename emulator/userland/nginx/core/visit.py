@@ -1,4 +1,4 @@
-"""One request on its way through the configuration: nginx's phases, up to an answer."""
+"""Processes one request through nginx's phases, up to the response."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The pure part: protocol, data types, commands, replication."""
+"""Redis without I/O: protocol, data types, commands, replication."""

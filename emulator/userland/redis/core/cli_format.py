@@ -1,4 +1,4 @@
-"""Replies as redis-cli prints them: for people, or bare for programs."""
+"""Formats replies as redis-cli does: human-readable or raw."""
 
 from __future__ import annotations
 

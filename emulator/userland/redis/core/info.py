@@ -1,4 +1,4 @@
-"""The answer to INFO: what this server knows of itself; fields that it cannot know are left out."""
+"""The reply to INFO; fields that this server cannot determine are omitted."""
 
 from __future__ import annotations
 

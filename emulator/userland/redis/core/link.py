@@ -1,8 +1,8 @@
 """A replica's connection to its master: the handshake, the data, the stream of commands.
 
-Theory of operation: the shell connects, calls ``connected``, then ``receive_data`` for what comes
-and sends what is in ``out``.  When the connection ends it calls ``lost`` and tries again after
-``RETRY_S``.  Each answer of the handshake brings the next request::
+Theory of operation: the shell connects, calls ``connected``, then ``receive_data`` with incoming
+bytes and sends ``out``.  When the connection closes it calls ``lost`` and tries again after
+``RETRY_S``.  Each handshake reply triggers the next request::
 
     PING → AUTH → REPLCONF port → REPLCONF capabilities → PSYNC → file → stream
 """

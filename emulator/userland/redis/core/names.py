@@ -1,4 +1,4 @@
-"""Texts in which clients and words appear in the log and in answers."""
+"""Formats clients and arguments for the log and for replies."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """RDB files: a server's whole data, as replicas get it and as it is saved.
 
 Files are written in version 6, that of Redis 2.8, which every later Redis reads.  All versions up
-to 12 (Redis 7.4) are read, except for the data types that this server has not.
+to 12 (Redis 7.4) are read, except for the data types that this server lacks.
 """
 
 from __future__ import annotations

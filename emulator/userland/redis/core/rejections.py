@@ -1,4 +1,4 @@
-"""Why a request is not executed, in Redis' words."""
+"""The reasons to reject a request, with Redis' error messages."""
 
 from __future__ import annotations
 

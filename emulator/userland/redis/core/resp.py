@@ -1,7 +1,8 @@
 """Redis' protocol: requests as a server reads them, replies as it writes them.
 
-A reply is a Python value: bytes, int, float, None, a list, or one of the classes below for what
-has no type of its own.  RESP3 has maps, sets and doubles; RESP2 gets lists and text for them.
+A reply is a Python value: bytes, int, float, None, a list, or one of the classes below for replies
+without a matching Python type.  RESP3 has maps, sets and doubles; RESP2 gets lists and text for
+them.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the server writes to its log when it starts and ends, in each version's words."""
+"""The server's startup and shutdown log messages, for each version."""
 
 from __future__ import annotations
 

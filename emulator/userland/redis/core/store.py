@@ -1,4 +1,4 @@
-"""The databases of a server: keys, their expiry, and the memory they may take."""
+"""The databases of a server: keys, their expiry, and the memory limit."""
 
 from __future__ import annotations
 

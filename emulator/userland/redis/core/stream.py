@@ -1,4 +1,4 @@
-"""What a server tells its replicas: the stream of commands, and the latest part of it."""
+"""The replication stream: the commands sent to replicas, and the backlog."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The language awk."""
+"""The awk language: parser and interpreter."""

@@ -1,4 +1,4 @@
-"""The functions of awk."""
+"""awk's built-in functions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What awk programs read and write beside their input: files and commands."""
+"""awk's I/O other than its main input: files and command pipes."""
 
 from __future__ import annotations
 

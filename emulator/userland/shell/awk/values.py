@@ -1,4 +1,4 @@
-"""The values of awk: numbers, texts, and texts from the input that can be numbers."""
+"""awk's values: numbers, strings, and numeric strings from the input."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The commands, one module each, in folders by topic; ``table.py`` lists them."""
+"""The commands, one module each, in packages by topic; ``table.py`` lists them."""

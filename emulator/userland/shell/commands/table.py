@@ -18,7 +18,7 @@ A command is a module that defines ``COMMAND``.  For example, ``text/rev.py``::
 
 To add a command, write its module and add a line to ``COMMANDS`` for each of its names; ``argv[0]``
 is the name that was used.  A command gets everything it needs from ``ctx``: network namespace,
-files, clock, streams.  ``ctx.style`` tells whether to behave like the GNU or the busybox version;
+files, clock, streams.  ``ctx.style`` selects the behavior of the GNU or the busybox version;
 ``run_command`` runs another command.  ``on_node`` and ``in_images`` of ``Command`` select the nodes
 and images that have it; a command of only one image can also be in that image's ``commands``.
 Transcripts in tests/unit/shell/transcripts test the output.

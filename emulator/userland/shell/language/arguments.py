@@ -1,4 +1,4 @@
-"""The builtins that fill variables: ``read`` from the input, ``getopts`` from the arguments."""
+"""The builtins that set variables: ``read`` from the input, ``getopts`` from the arguments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands that are part of the shell, as they change it."""
+"""Shell builtins: the commands that change the shell's state."""
 
 from __future__ import annotations
 

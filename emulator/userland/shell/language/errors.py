@@ -1,4 +1,4 @@
-"""The errors of a shell in the words of busybox's ash and of dash, which is Debian's sh."""
+"""Shell error messages, as printed by busybox ash and by dash (Debian's sh)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Expands the words of a command: parameters, substitutions, fields, names of files."""
+"""Expands the words of a command: parameters, substitutions, fields, pathnames."""
 
 from __future__ import annotations
 

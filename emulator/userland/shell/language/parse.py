@@ -5,7 +5,7 @@ what is often pasted from bash: ``[[ … ]]``, ``((…))``, ``for ((…))``, ``f
 ``<<<``.  Arrays and process substitution are not supported.
 
 The parser is our own, because a general one such as tree-sitter's keeps quotes in its words and has
-neither the shell's error texts nor its way to ask for another line.
+neither the shell's error messages nor continuation prompts.
 """
 
 from __future__ import annotations

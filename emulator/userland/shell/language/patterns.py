@@ -1,7 +1,7 @@
-"""Patterns with ``*``, ``?`` and ``[…]``, for text and for the names of files.
+"""Glob patterns with ``*``, ``?`` and ``[…]``, for strings and file names.
 
-A backslash takes the meaning of the next character.  The time to match grows with the length of the
-text, not with the number of stars.
+A backslash escapes the next character.  Matching time grows with the length of the string, not
+with the number of stars.
 """
 
 from __future__ import annotations

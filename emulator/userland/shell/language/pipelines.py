@@ -1,4 +1,4 @@
-"""Pipelines and background jobs: commands of a shell that run at the same time."""
+"""Pipelines and background jobs: shell commands that run concurrently."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Redirections: which stream of a command is which file, pipe or other stream."""
+"""Redirections: connect a command's streams to files, pipes or other streams."""
 
 from __future__ import annotations
 

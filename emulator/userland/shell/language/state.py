@@ -1,4 +1,4 @@
-"""What a shell remembers beside its variables, and how commands leave a loop, function or shell."""
+"""Shell state other than variables, and how commands exit a loop, function or shell."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads the words and operators of shell text, each when the parser asks for it."""
+"""Tokenizes shell text into words and operators, on demand by the parser."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The language sed."""
+"""The sed language: parser and interpreter."""

@@ -1,1 +1,1 @@
-"""The plugins of the DNS server, a file each; ``table.py`` names them in CoreDNS's order."""
+"""The DNS server's plugins, one per module; ``../server.py`` lists them in CoreDNS's order."""

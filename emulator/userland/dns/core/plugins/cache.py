@@ -1,4 +1,4 @@
-"""``cache``: answers are given again until their time to live has passed."""
+"""``cache``: caches responses until their TTL expires."""
 
 from __future__ import annotations
 

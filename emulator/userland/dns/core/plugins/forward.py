@@ -1,4 +1,4 @@
-"""``forward``: questions for other servers."""
+"""``forward``: forwards queries to upstream servers."""
 
 from __future__ import annotations
 

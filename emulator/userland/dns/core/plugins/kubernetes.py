@@ -1,4 +1,4 @@
-"""``kubernetes``: names of Services and pods, as the DNS specification of Kubernetes has them."""
+"""``kubernetes``: records of Services and pods, following the Kubernetes DNS specification."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``loadbalance``: the addresses of an answer in another order each time."""
+"""``loadbalance``: reorders the addresses in each response."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``log`` and ``errors``: a line for each request, and one for each that failed."""
+"""``log`` and ``errors``: log each request, and each failed request."""
 
 from __future__ import annotations
 

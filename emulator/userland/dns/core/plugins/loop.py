@@ -1,4 +1,4 @@
-"""``loop``: finds out at the start whether forwarded questions come back."""
+"""``loop``: detects forwarding loops at startup."""
 
 from __future__ import annotations
 

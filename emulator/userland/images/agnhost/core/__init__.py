@@ -1,1 +1,1 @@
-"""What agnhost decides and says, without sockets, clocks and files."""
+"""agnhost's logic and output, without sockets, clocks or files."""

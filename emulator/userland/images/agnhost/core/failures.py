@@ -1,4 +1,4 @@
-"""The parameters of liveness' answers that fail."""
+"""The parameters of liveness' failing responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Texts as Go's libraries write them: log lines, JSON, errors of the net package."""
+"""Output in the formats of Go's libraries: log lines, JSON, errors of the net package."""
 
 from __future__ import annotations
 

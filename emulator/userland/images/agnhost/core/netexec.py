@@ -1,4 +1,4 @@
-"""What netexec makes of its requests: the parameters of a path, the text of an answer."""
+"""netexec's request handling: path parameters and response bodies."""
 
 from __future__ import annotations
 

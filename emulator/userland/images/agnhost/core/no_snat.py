@@ -1,4 +1,4 @@
-"""Whether the address that a pod was seen with is its own."""
+"""Checks that a pod's observed source address is its pod IP."""
 
 from __future__ import annotations
 

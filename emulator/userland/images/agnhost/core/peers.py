@@ -1,4 +1,4 @@
-"""What nettest knows of its peers: whom it has reached, and who has reached it."""
+"""nettest's peer state: the peers it has contacted, and those that contacted it."""
 
 from __future__ import annotations
 

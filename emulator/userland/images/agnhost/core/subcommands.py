@@ -1,4 +1,4 @@
-"""What agnhost says of its subcommands as a whole."""
+"""agnhost's top-level help for its subcommands."""
 
 from __future__ import annotations
 

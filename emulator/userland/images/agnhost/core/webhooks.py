@@ -1,4 +1,4 @@
-"""What agnhost's webhooks answer, by which Kubernetes tests admission and conversion.
+"""The responses of agnhost's webhooks, with which Kubernetes tests admission and conversion.
 
 Each rule takes an AdmissionRequest and returns the AdmissionResponse without its UID.
 """

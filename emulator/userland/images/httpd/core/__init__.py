@@ -1,1 +1,1 @@
-"""Apache's configuration and answers, without sockets."""
+"""Apache's configuration and responses, without sockets."""

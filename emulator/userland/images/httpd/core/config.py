@@ -1,4 +1,4 @@
-"""What a configuration says: addresses, virtual hosts, and the settings of each place."""
+"""A parsed configuration: addresses, virtual hosts, and the settings of each section."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The texts that the server makes itself: error pages and listings."""
+"""The pages that the server generates: error pages and directory listings."""
 
 from __future__ import annotations
 

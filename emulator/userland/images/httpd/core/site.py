@@ -1,4 +1,4 @@
-"""What the server answers to a request: a page, a file, or what another server says."""
+"""Computes the response to a request: a page, a file, or a proxied response."""
 
 from __future__ import annotations
 

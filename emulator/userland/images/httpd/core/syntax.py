@@ -1,4 +1,4 @@
-"""The syntax of httpd.conf: directives and sections, with their places."""
+"""The syntax of httpd.conf: directives and sections, with their source locations."""
 
 from __future__ import annotations
 

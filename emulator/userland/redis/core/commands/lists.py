@@ -1,4 +1,4 @@
-"""Commands for lists, with those that wait for an element."""
+"""Commands for lists, including the blocking ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands about the server: its state, its configuration, all keys at once."""
+"""Server commands: state, configuration, and operations on all keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Commands between masters and replicas, and those that make and watch them."""
+"""Commands between masters and replicas, and those that set up and monitor replication."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Commands that ask name servers."""
+"""Commands that query name servers."""

@@ -1,4 +1,4 @@
-"""getent, of glibc: names and addresses as programs get them."""
+"""getent, of glibc: resolves names and addresses as programs do."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """nslookup of busybox up to 1.28, which most of Kubernetes' documentation uses.
 
-It asks its libc, with the whole search list; later ones ask the servers themselves and end with 1
+It resolves through libc with the full search list; later versions query the servers and exit with 1
 if a single name of the list does not exist.
 """
 

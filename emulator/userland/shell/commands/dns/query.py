@@ -1,4 +1,4 @@
-"""Questions as dig, host and nslookup ask them."""
+"""Sends the DNS queries of dig, host and nslookup."""
 
 from __future__ import annotations
 

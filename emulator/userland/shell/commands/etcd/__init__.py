@@ -1,1 +1,1 @@
-"""etcd's client."""
+"""etcd's command-line client."""

@@ -1,7 +1,7 @@
-"""etcdctl: the commands of its second version, which was the default until 2019, and of its third.
+"""etcdctl: the v2 commands, which were the default until 2019, and the v3 commands.
 
-Both read the same keys: as in the third version there are no directories, and ``ls`` makes them of
-the keys' slashes.
+Both read the same keys: as in v3 there are no directories, and ``ls`` derives them from the
+slashes in keys.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""chmod, chown and chgrp: permissions and owners are shown and mind nobody."""
+"""chmod, chown and chgrp: permissions and owners are displayed but not enforced."""
 
 from __future__ import annotations
 

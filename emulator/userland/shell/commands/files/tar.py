@@ -1,4 +1,4 @@
-"""tar: archives of files, also packed by gzip."""
+"""tar: file archives, optionally compressed with gzip."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""vi, nano and others: open a file in the editor of the user's own machine."""
+"""vi, nano and others: open a file in the user's editor on the host."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""curl and wget."""
+"""HTTP clients: curl, wget, ab and httping."""

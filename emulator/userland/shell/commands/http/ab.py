@@ -1,4 +1,4 @@
-"""ab, ApacheBench: many requests at a time, and how long they took."""
+"""ab, ApacheBench: sends concurrent requests and reports their latency."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What curl sends: ``-d`` and its relatives, forms (``-F``) and files (``-T``)."""
+"""curl's request body: ``-d`` and its variants, forms (``-F``) and files (``-T``)."""
 
 from __future__ import annotations
 

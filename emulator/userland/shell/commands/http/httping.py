@@ -1,4 +1,4 @@
-"""httping: how long a web server takes to answer, asked once a second."""
+"""httping: measures a web server's response time once per second."""
 
 from __future__ import annotations
 

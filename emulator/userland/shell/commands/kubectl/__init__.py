@@ -1,5 +1,5 @@
-"""kubectl of the emulated machines: a file for each of its commands in ``verbs``.
+"""kubectl for emulated machines; ``verbs`` has a module for each subcommand.
 
-``core`` decides and is pure: arguments, tables, descriptions, made objects.  ``session.py`` talks
-to the API server over the machine's network.
+``core`` is pure: arguments, tables, descriptions, generated objects.  ``session.py`` calls the API
+server over the machine's network.
 """

@@ -1,4 +1,4 @@
-"""kubectl, in the words of its time: 1.5 in the era 2017, 1.11 in 2018."""
+"""kubectl, with the output of its era: version 1.5 for 2017, 1.11 for 2018."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What kubectl needs of the machine that it runs on: an emulated one, or the host."""
+"""kubectl's interface to the machine that it runs on: an emulated one, or the host."""
 
 from __future__ import annotations
 

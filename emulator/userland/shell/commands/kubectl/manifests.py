@@ -1,4 +1,4 @@
-"""Reads the objects that ``-f`` names: files and folders of the machine, or standard input."""
+"""Reads the objects that ``-f`` names: files and directories of the machine, or standard input."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the pod that ``logs`` and ``exec`` mean: by its name, or one of a workload's."""
+"""Finds the target pod of ``logs`` and ``exec``, by its name or its workload."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Devices, routes, neighbours, sockets and probes."""
+"""Network commands: devices, routes, neighbours, sockets and probes."""

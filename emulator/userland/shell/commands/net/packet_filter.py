@@ -1,4 +1,4 @@
-"""The filters of tcpdump: the part of pcap-filter(7) that people type."""
+"""tcpdump's filters: the commonly used subset of pcap-filter(7)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What tcpdump adds to a packet's line: DNS, HTTP, relative sequence numbers, bytes."""
+"""Details in tcpdump's packet lines: DNS, HTTP, relative sequence numbers, bytes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""telnet: a TCP connection by hand."""
+"""telnet: an interactive TCP connection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ps: the first process, what shells run, ps itself, and with aux or -e all other programs."""
+"""ps: the first process, the shells' commands, ps itself, and with aux or -e all other programs."""
 
 from __future__ import annotations
 

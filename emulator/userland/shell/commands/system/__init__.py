@@ -1,1 +1,1 @@
-"""Commands for information on the system, and those that run other commands."""
+"""Commands that report system information or run other commands."""

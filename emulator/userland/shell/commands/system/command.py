@@ -1,4 +1,4 @@
-"""command: runs a command, or tells what would be run."""
+"""command: runs a command, or reports how its name resolves."""
 
 from __future__ import annotations
 

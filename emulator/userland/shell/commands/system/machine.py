@@ -1,4 +1,4 @@
-"""nproc, uptime, free and df: the size of a node, as its Node object says it."""
+"""nproc, uptime, free and df: a node's capacity, according to its Node object."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""apt, apk and yum, as far as the emulator has the programs of a package.
+"""apt, apk and yum, for packages whose programs are emulated.
 
 Nothing is downloaded: installing makes commands available to the container until it restarts.
 """

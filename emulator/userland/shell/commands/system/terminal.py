@@ -1,4 +1,4 @@
-"""clear, tty, stty and sync: what scripts call and what changes nothing here."""
+"""clear, tty, stty and sync: commands that scripts call but that change nothing here."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Commands for text."""
+"""Text processing commands."""

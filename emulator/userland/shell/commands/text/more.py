@@ -1,4 +1,4 @@
-"""less and more: the whole text at once, since the user's terminal scrolls."""
+"""less and more: print the entire text without paging, since the user's terminal scrolls."""
 
 from __future__ import annotations
 

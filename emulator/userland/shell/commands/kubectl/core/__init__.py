@@ -1,1 +1,1 @@
-"""What kubectl prints and sends, without I/O."""
+"""kubectl's output and request bodies, without I/O."""

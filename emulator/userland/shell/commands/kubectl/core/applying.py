@@ -1,4 +1,4 @@
-"""The patches of ``kubectl apply``: what a file says, and what it no longer says."""
+"""The patches of ``kubectl apply``: fields that a manifest sets or no longer sets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Command lines as kubectl reads them: options may stand anywhere before ``--``."""
+"""Parses kubectl's command line: options may appear anywhere before ``--``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What kubectl says when the API server refuses something or does not answer."""
+"""kubectl's error messages when the API server rejects a request or does not respond."""
 
 from __future__ import annotations
 

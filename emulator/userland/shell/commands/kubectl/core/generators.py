@@ -1,4 +1,4 @@
-"""The objects that ``create``, ``run`` and ``expose`` make of their arguments."""
+"""Generates the objects of ``create``, ``run`` and ``expose`` from their arguments."""
 
 from __future__ import annotations
 

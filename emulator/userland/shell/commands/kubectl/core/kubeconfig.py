@@ -1,4 +1,4 @@
-"""Which cluster kubectl talks to: the kubeconfigs of its machine, or a pod's account."""
+"""Selects kubectl's cluster from the machine's kubeconfigs or a pod's service account."""
 
 from __future__ import annotations
 

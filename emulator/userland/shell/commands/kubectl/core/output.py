@@ -1,4 +1,4 @@
-"""What ``-o`` asks for, beside tables."""
+"""The ``-o`` output formats other than tables."""
 
 from __future__ import annotations
 

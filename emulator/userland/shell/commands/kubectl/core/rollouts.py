@@ -1,4 +1,4 @@
-"""How far a rollout is, and the revisions of a Deployment."""
+"""Rollout progress, and the revisions of a Deployment."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The commands of kubectl; ``table.py`` lists them."""
+"""kubectl's subcommands; ``table.py`` lists them."""

@@ -1,1 +1,1 @@
-"""The text of ``kubectl describe``: a file for each group of kinds; ``table.py`` lists them."""
+"""The output of ``kubectl describe``, one module per group of kinds; ``table.py`` lists them."""

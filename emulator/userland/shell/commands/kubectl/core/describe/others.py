@@ -1,4 +1,4 @@
-"""The descriptions of kinds without one of their own: all their fields, as a tree."""
+"""Describes kinds without a dedicated describer: all their fields, as a tree."""
 
 from __future__ import annotations
 

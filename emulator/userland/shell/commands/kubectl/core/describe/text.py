@@ -1,4 +1,4 @@
-"""What descriptions have in common: lines whose cells end at tabs, labels, events."""
+"""Shared parts of descriptions: tab-separated lines, labels, events."""
 
 from __future__ import annotations
 

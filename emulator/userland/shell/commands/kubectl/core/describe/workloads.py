@@ -1,4 +1,4 @@
-"""The descriptions of what makes pods: Deployments, ReplicaSets, DaemonSets."""
+"""The descriptions of workloads: Deployments, ReplicaSets, DaemonSets."""
 
 from __future__ import annotations
 

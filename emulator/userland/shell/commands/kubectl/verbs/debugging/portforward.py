@@ -1,4 +1,4 @@
-"""kubectl port-forward: ports of the machine that lead into a pod."""
+"""kubectl port-forward: forwards ports of the machine to a pod."""
 
 from __future__ import annotations
 
