@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from tests.support.harness import Podwire
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT: Final = Path(__file__).parents[2]
 FIRST_RELEASE: Final = "115fec1"
 # For the largest cluster on a machine that has other work as well.
 WITHIN_S: Final = 900.0

@@ -24,11 +24,11 @@ import pytest
 
 from tests.support.documented_commands import parse
 from tests.support.harness import COMMAND_TIMEOUT_S, Done, wait_for
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT: Final = Path(__file__).parents[2]
 # What the image and the project are made of.
 PARTS: Final = ("podwire", "emulator", "agents", "etcd", "examples")
 FILES: Final = (

@@ -19,12 +19,12 @@ import yaml
 
 from podwire import healthcheck
 from tests.support.harness import Podwire, wait_for
+from tests.support.paths import ROOT
 from tests.support.segment import Segment
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT: Final = Path(__file__).parents[2]
 START_S: Final = 60.0
 STOP_S: Final = 10.0
 SIZE: Final = 5_000_000

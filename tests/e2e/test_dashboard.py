@@ -16,6 +16,7 @@ from podwire.emulator.net import events
 from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
 from podwire.emulator.net.topology import ActiveFault, Machine, Topology
 from tests.support.browser import CHROMIUM, browser
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -29,7 +30,7 @@ pytestmark = [
     pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine"),
 ]
 
-RELEASED = Path(__file__).parents[1] / "released/inputs"
+RELEASED = ROOT / "tests/released/inputs"
 HOSTILE = "</td><img src=x onerror=alert(1)><script>alert(1)</script>\"'"
 TALKER = f"""
 i=0

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
+
 pytestmark = pytest.mark.e2e
-ROOT = Path(__file__).parents[2]
 
 
 def digest_of_a_process(script: Path, hash_seed: str, seed: int, folder: Path) -> str:

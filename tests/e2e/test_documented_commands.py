@@ -16,13 +16,13 @@ import pytest
 
 from tests.support.documented_commands import Page, matches, parse
 from tests.support.harness import Done, Podwire
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 pytestmark = pytest.mark.e2e
 
-ROOT: Final = Path(__file__).parents[2]
 README: Final = "README.md"
 GETTING_STARTED: Final = "docs/getting-started.md"
 # Every other command is run.  Each of these names the test that covers it, or the reason.

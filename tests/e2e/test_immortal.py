@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import subprocess
-from pathlib import Path
 
 import pytest
 
 from podwire.emulator.base.cpython.tuning import TESTED_VERSIONS
+from tests.support.paths import ROOT
 from tests.support.pythons import python_of
-
-ROOT = Path(__file__).parents[2]
 
 # Prints the pages that a forked process copies when it reads all, before and afterwards.
 PROGRAM = """

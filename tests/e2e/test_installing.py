@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from tests.support.paths import ROOT
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT = Path(__file__).parents[2]
 LINKED = ("emulator", "agents", "etcd")
 SITE = next(Path(each) for each in sys.path if each.endswith("site-packages"))
 

@@ -10,12 +10,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
+
 pytestmark = [
     pytest.mark.e2e,
     pytest.mark.skipif(shutil.which("make") is None, reason="make is not installed"),
 ]
 
-MAKEFILE = Path(__file__).parents[2] / "Makefile"
+MAKEFILE = ROOT / "Makefile"
 PASSING = "def test_passes(): pass\n"
 SERIAL = "@pytest.mark.serial\ndef test_serial(): assert {}\n"
 FAILS_ONCE = """

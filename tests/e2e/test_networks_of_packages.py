@@ -15,13 +15,13 @@ import pytest
 
 from tests.support.harness import Podwire, wait_for
 from tests.support.other_packages import metadata_of, write_metadata
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 pytestmark = pytest.mark.e2e
 
-ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "own-network"
 ALL = "node-0\nnode-1\nnode-2\n"
 

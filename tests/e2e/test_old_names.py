@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 
 from podwire.old_names import MOVED, MOVED_CLASSES, find
-
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 
 def run(program: str, cwd: Path, *path: Path | str) -> str:

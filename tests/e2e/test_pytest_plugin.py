@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.net.wire import pcapng
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 pytestmark = pytest.mark.e2e
 SCOPE = ("-o", "asyncio_default_fixture_loop_scope=function")
-ROOT = Path(__file__).parents[2]
 
 
 def run_pytest(folder: Path, files: Mapping[str, str], *options: str) -> tuple[int, str]:

@@ -13,11 +13,12 @@ import pytest
 
 from tests.support import bgp_peers
 from tests.support.harness import Podwire, wait_for
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-RECIPE = Path(__file__).parents[2] / "examples/top-of-rack"
+RECIPE = ROOT / "examples/top-of-rack"
 BLOCKS = ("192.168.126.64/26", "192.168.145.64/26")
 OUTSIDE = "10.99.0.0/16"
 

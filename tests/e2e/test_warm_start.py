@@ -15,9 +15,9 @@ import pytest
 from podwire import Cluster, SyncCluster
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.supervisor.watched_process import has_ended
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.e2e
-ROOT = Path(__file__).parents[2]
 # Twice, for the second cluster is the first that starts so.
 PROGRAM = """
 import time

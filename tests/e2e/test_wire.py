@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.support.harness import wait_for
+from tests.support.paths import ROOT
 from tests.support.taps import captures, decoded, running
 
 if TYPE_CHECKING:
@@ -123,7 +124,7 @@ def test_a_real_linux_joins_the_cluster_as_a_flannel_node() -> None:
     alone = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     done = subprocess.run(
         [*alone, sys.executable, "-m", "tests.support.real_linux_node"],
-        cwd=Path(__file__).parents[2],
+        cwd=ROOT,
         capture_output=True,
         text=True,
         timeout=90,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -15,6 +14,7 @@ from podwire.agents.kubeproxy.core.model import Backends, Endpoint, Key, Service
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, missing_jumps
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
+from tests.support.paths import ROOT
 from tests.support.proxy_rules import desired_ruleset
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ pytestmark = [
         reason="needs iptables and unshare",
     ),
 ]
-GOLDEN = Path(__file__).parents[1] / "unit/kubeproxy/golden"
+GOLDEN = ROOT / "tests/unit/kubeproxy/golden"
 NETWORK, SUBNET = Prefix.parse("10.2.0.0/16"), Prefix.parse("10.2.59.0/24")
 
 

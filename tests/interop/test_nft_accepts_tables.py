@@ -6,9 +6,10 @@ import os
 import re
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
+
+from tests.support.paths import ROOT
 
 pytestmark = [
     pytest.mark.root,
@@ -18,7 +19,7 @@ pytestmark = [
         reason="needs nft and unshare",
     ),
 ]
-GOLDEN = Path(__file__).parents[1] / "unit/kubeproxy/golden/services.nft"
+GOLDEN = ROOT / "tests/unit/kubeproxy/golden/services.nft"
 # What has another order or value in each run: elements of hashed maps, and the time that is left.
 ELEMENT = re.compile(r"(?:elements = \{|\t     ) *(\S+ \. .*?)(?:,| \})$")
 

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.real_shells import ask, install_tools, read_cases, shells_of
 from tests.support.shell_errors import cases, real_words
 
-FILES = sorted((Path(__file__).parents[1] / "unit/shell/scripts").glob("*.txt"))
+FILES = sorted((ROOT / "tests/unit/shell/scripts").glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)

@@ -44,11 +44,12 @@ from podwire.emulator.userland.shell.files import MemoryFiles
 from podwire.emulator.userland.workloads.context import ContainerContext
 from tests.support.client_versions import CACHE
 from tests.support.kernel_timers import KernelTimers
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-RECORDED: Final = Path(__file__).parents[1] / "unit" / "nginx" / "answers.txt"
+RECORDED: Final = ROOT / "tests/unit/nginx/answers.txt"
 # The version of which the answers are.
 VERSION: Final = "1.22.1"
 NGINX: Final = (

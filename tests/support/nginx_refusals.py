@@ -16,8 +16,9 @@ from podwire.emulator.userland.nginx.core.build import load
 from podwire.emulator.userland.nginx.core.syntax import ConfigError
 from podwire.emulator.userland.shell.files import MemoryFiles
 from tests.support.nginx_answers import NGINX
+from tests.support.paths import ROOT
 
-RECORDED: Final = Path(__file__).parents[1] / "unit" / "nginx" / "refusals.txt"
+RECORDED: Final = ROOT / "tests/unit/nginx/refusals.txt"
 _HERE: Final = " in nginx.conf:"
 _OUTSIDE: Final = {"main": "", "events": "events {\n", "http": "events { } http {\n"}
 _OUTSIDE["server"] = _OUTSIDE["http"] + "server {\n"

@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from tests.support.other_users import NOBODY
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-TOP = Path(__file__).parent.parent.parent
 # What ordinary users run of the checkout.  The links in podwire/ lead to the first three.
 PARTS = ("emulator", "agents", "etcd", "podwire")
 NAME = re.compile(r"[A-Za-z0-9._-]+")
@@ -88,7 +88,7 @@ def _make(folder: Path) -> None:
     part = Path(f"{folder}.new")
     shutil.rmtree(part, ignore_errors=True)
     for name in PARTS:
-        _copy(TOP / name, part / name)
+        _copy(ROOT / name, part / name)
     for source, target in _packages():
         _copy(source, part / "packages" / target)
     kubectl = shutil.which("kubectl", path=f"{Path(sys.executable).parent}:{os.environ['PATH']}")
@@ -108,7 +108,7 @@ def _make(folder: Path) -> None:
 
 def _packages() -> Iterator[tuple[Path, str]]:
     """The files of all that the product needs, and where they belong."""
-    project = tomllib.loads((TOP / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     waiting = [*project["dependencies"]]
     found: set[str] = set()
     while waiting:

@@ -28,11 +28,12 @@ from podwire.emulator.userland.redis.core.cli_format import shown
 from podwire.emulator.userland.redis.core.config import Config
 from podwire.emulator.userland.redis.core.resp import ReplyParser
 from podwire.emulator.userland.redis.core.server import Server
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-RECORDED: Final = Path(__file__).parents[1] / "unit" / "redis" / "replies.txt"
+RECORDED: Final = ROOT / "tests/unit/redis/replies.txt"
 # The version of which the replies are.
 VERSION: Final = "7.0.15"
 # Debian has the server in redis-tools, too, under another name; redis-server would start a service.

@@ -11,7 +11,9 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-RECORDED: Final = Path(__file__).parents[1] / "unit" / "shell" / "errors.txt"
+from tests.support.paths import ROOT
+
+RECORDED: Final = ROOT / "tests/unit/shell/errors.txt"
 SHELLS: Final = {"busybox": ("busybox", "sh"), "gnu": ("dash",)}
 NAME: Final = "x.sh"
 

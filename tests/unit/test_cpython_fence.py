@@ -6,7 +6,6 @@ from __future__ import annotations
 import ast
 import sys
 from asyncio import sslproto
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -14,11 +13,11 @@ import pytest
 from podwire.emulator.base.cpython import code_layout, immortal, memory, tuning
 from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.client import machine_checks
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT = Path(__file__).parents[2]
 FENCED = ("emulator/base/cpython/", "emulator/host/")
 ADAPTER = "emulator/net/aio/stack_http.py"
 # Attributes that the standard library documents as settings.

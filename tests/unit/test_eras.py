@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import ast
 import re
-from pathlib import Path
 
 import pytest
 
 from podwire.emulator.base import eras
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import load_spec
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 TABLE = ROOT / "emulator/base/eras.py"
 # These read the cluster file, or the flags --era and --style.
 READERS = {

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import ast
 import re
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 # The code that handles Ethernet frames and IP packets.
 CHECKED = (
     "emulator/net/stack/**/*.py",

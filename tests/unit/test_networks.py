@@ -16,11 +16,11 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from tests.support.other_packages import metadata_of, write_metadata
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "own-network"
 FOREIGN = """
 from podwire.agents.pod_network import Network

@@ -17,11 +17,12 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.state.authority import Authority
 from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
 from tests.released.checkout import unpack
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-HOME = Path(__file__).parents[2] / "released" / "cluster-1" / "flannel" / "home.tar.xz"
+HOME = ROOT / "tests/released/cluster-1/flannel/home.tar.xz"
 HOST = "127.99.0.101"
 DAY = datetime.timedelta(days=1)
 YEAR = 365 * DAY

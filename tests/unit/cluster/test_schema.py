@@ -22,11 +22,11 @@ from podwire.emulator.cluster.spec.field_descriptions import DESCRIPTIONS
 from podwire.emulator.cluster.spec.fields import Fields
 from podwire.emulator.cluster.spec.schema import cluster_schema
 from tests.support.other_packages import metadata_of
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-ROOT = Path(__file__).parents[3]
 SCHEMA = cluster_schema(networks.NAMES)
 VALIDATOR = Draft7Validator(SCHEMA)
 

@@ -25,12 +25,12 @@ from podwire.emulator.host.control.in_process import InProcess
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.sockets.control import Call, ControlServer
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterator
     from enum import StrEnum
 
-ROOT = Path(__file__).parents[3]
 CLIENTS = {NodeMethod: NodeClient, SupervisorMethod: SupervisorClient, ServerMethod: ServerClient}
 SOURCES = {
     path: text
