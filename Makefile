@@ -101,11 +101,11 @@ unit: setup
 	  tests/unit tests/property tests/sim
 
 # Whatever others may send: manifests, DNS messages, Corefiles, requests to etcd.
-FUZZ := tests/property/test_manifests.py tests/property/test_hostile_requests.py
+FUZZ := tests/property/apiserver/test_manifests.py tests/property/apiserver/test_hostile_requests.py
 
 # Clusters that are cut apart and meet again, in virtual time: some thousand stories of each network.
-PARTITIONS := tests/sim/test_gossip_partitions.py tests/sim/test_weave_addresses.py \
-  tests/property/test_weave_addresses.py
+PARTITIONS := tests/sim/networks/test_gossip_partitions.py tests/sim/networks/test_weave_addresses.py \
+  tests/property/networks/test_weave_addresses.py
 
 # Storms of faults with new seeds, and the figures that hold in them.  SEED=… plays one again.
 torture: SECONDS ?= 3600
@@ -123,7 +123,7 @@ conformance: setup
 # Every version of kubectl and helm that conda-forge has, each some 100 MB; it needs micromamba.
 clients: setup
 	$(BIN)/python -m tests.support.client_versions --all
-	PODWIRE_TEST_ALL_CLIENTS=1 $(BIN)/pytest -v tests/e2e/test_client_versions.py
+	PODWIRE_TEST_ALL_CLIENTS=1 $(BIN)/pytest -v tests/e2e/apiserver/test_client_versions.py
 
 # The table of docs/benchmarks.md.
 bench: setup

@@ -25,7 +25,7 @@ MAX_PASSWORD: Final = 256
 # A peer accepts 200 connections, as upstream's does, and stores every connection of every peer: the
 # memory of the whole mesh grows with the cube of its size.
 MAX_NODES: Final = 200
-# One connection in one peer's topology: 200 peers take 7 GB (tests/bench/bench_weave.py).
+# One connection in one peer's topology: 200 peers take 7 GB (tests/bench/networks/bench_weave.py).
 CONNECTION_BYTES: Final = 875
 
 

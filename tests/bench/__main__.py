@@ -6,19 +6,15 @@ Nothing here gates anything: figures are printed with the command that made them
 from __future__ import annotations
 
 import importlib
-import pkgutil
 import sys
 
-import tests.bench
+from tests.bench.trees import benchmarks
+from tests.support.paths import ROOT
 
 
 def main(names: list[str]) -> int:
     """Run the named benchmarks; each module has ``main()``."""
-    known = [
-        module.name.removeprefix("bench_")
-        for module in pkgutil.iter_modules(tests.bench.__path__)
-        if module.name.startswith("bench_")
-    ]
+    known = benchmarks(ROOT)
     unknown = [name for name in names if name not in known]
     if unknown:
         print(f"no benchmark {unknown[0]!r} (there are: {', '.join(known)})", file=sys.stderr)
@@ -26,8 +22,8 @@ def main(names: list[str]) -> int:
     if not names:
         importlib.import_module("tests.bench.table").main()
     for name in names:
-        print(f"\n== {name}: python -m tests.bench.bench_{name}", flush=True)
-        importlib.import_module(f"tests.bench.bench_{name}").main()
+        print(f"\n== {name}: python -m {known[name]}", flush=True)
+        importlib.import_module(known[name]).main()
     return 0
 
 

@@ -10,10 +10,10 @@ import sys
 import time
 from typing import TYPE_CHECKING, Final
 
-from tests.bench import bench_packets
-from tests.bench.bench_cluster import MANIFEST, pss_kib, status_of
-from tests.bench.bench_growth import Roles
-from tests.bench.bench_nodes import prompt_s
+from tests.bench.cluster.bench_cluster import MANIFEST, pss_kib, status_of
+from tests.bench.cluster.bench_growth import Roles
+from tests.bench.cluster.bench_nodes import prompt_s
+from tests.bench.net import bench_packets
 from tests.bench.rows import Row, show
 from tests.bench.trees import tree
 

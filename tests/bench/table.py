@@ -10,20 +10,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.etcd.core.pb import rpc_pb2 as pb
-from tests.bench import (
-    bench_calico,
-    bench_etcd,
-    bench_growth,
-    bench_memory,
-    bench_nodes,
-    bench_packets,
-    bird_meshes,
-)
-from tests.bench.bench_cluster import pss_kib, status_of
+from tests.bench.bgp import bird_meshes
+from tests.bench.cluster import bench_growth, bench_memory, bench_nodes
+from tests.bench.cluster.bench_cluster import pss_kib, status_of
+from tests.bench.etcd import bench_etcd
+from tests.bench.net import bench_packets
+from tests.bench.networks import bench_calico
 from tests.bench.rows import Row, show
 from tests.bench.trees import tree
-from tests.support import real_apiserver
-from tests.support.etcd_servers import process_etcd, real_etcd_binary
+from tests.support.apiserver import real_apiserver
+from tests.support.etcd.etcd_servers import process_etcd, real_etcd_binary
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

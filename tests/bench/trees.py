@@ -21,6 +21,14 @@ FIRST_RELEASE: Final = "115fec1"
 WITHIN_S: Final = 900.0
 
 
+def benchmarks(source: Path) -> dict[str, str]:
+    """Return the module of each benchmark in a checkout; the folders differ between commits."""
+    return {
+        path.stem.removeprefix("bench_"): ".".join(path.relative_to(source).with_suffix("").parts)
+        for path in sorted((source / "tests/bench").rglob("bench_*.py"))
+    }
+
+
 class Tree:
     """It has bytecode and caches of its own, whatever the environment says of ``.pyc`` files."""
 
@@ -32,6 +40,10 @@ class Tree:
         is_first = not (source / "podwire").is_dir()
         self._program = (sys.executable, "-m", "emulator.cli.main" if is_first else "podwire")
         self._without_dns = () if is_first else ("--no-dns",)
+
+    def benchmark(self, name: str) -> str:
+        """Return the module of a benchmark in this version, for ``python -m``."""
+        return benchmarks(self._source)[name]
 
     def tools(self, name: str = "bench") -> Podwire:
         """What runs commands for a cluster of this version."""

@@ -30,7 +30,7 @@ from tests.released.command_line import command_line
 from tests.released.etcd_state import EtcdReader
 from tests.released.etcd_story import HIDDEN, ROOT, fill_log, fill_snapshot, trigger_snapshot
 from tests.released.kube_objects import api, objects
-from tests.support import image_archives as archives
+from tests.support.programs import image_archives as archives
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

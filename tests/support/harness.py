@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.support import api_reader
+from tests.support.apiserver import api_reader
 from tests.support.warm_podwire import WarmPodwire
 
 if TYPE_CHECKING:

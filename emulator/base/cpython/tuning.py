@@ -9,7 +9,7 @@ from typing import Final
 from podwire.emulator.base.errors import UsageError
 
 VARIABLE: Final = "PODWIRE_CPYTHON_TUNING"
-# Before adding a version, run tests/e2e/test_immortal.py and test_second_start.py with it.
+# Before adding a version, run tests/e2e/cluster/test_immortal.py and test_second_start.py with it.
 TESTED_VERSIONS: Final = ((3, 11), (3, 12), (3, 13))
 _ON: Final = ("on", "")
 

@@ -33,7 +33,7 @@ from podwire.emulator.host.oci.store import ImageStore
 from podwire.emulator.userland.images.table import image_modules
 from podwire.emulator.userland.workloads.registry import ImageNotFoundError
 from podwire.emulator.userland.workloads.stored_images import KindRegistry
-from tests.support.image_archives import entry, image, pack, save_docker
+from tests.support.programs.image_archives import entry, image, pack, save_docker
 
 if TYPE_CHECKING:
     from pathlib import Path

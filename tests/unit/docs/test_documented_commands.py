@@ -1,4 +1,4 @@
-"""The parser and the matcher behind tests/e2e/test_documented_commands.py."""
+"""The parser and the matcher behind tests/e2e/docs/test_documented_commands.py."""
 
 from __future__ import annotations
 

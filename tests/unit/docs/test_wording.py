@@ -44,7 +44,7 @@ def test_markdown_is_checked_across_line_breaks_and_in_code_blocks() -> None:
     "text",
     [
         "We recommend the history of a crowded link.",
-        "`story` and --story and tests/e2e/test_crowd.py",
+        "`story` and --story and tests/e2e/cluster/test_crowd.py",
         "It mends. <!-- wording: allow -->",
     ],
 )

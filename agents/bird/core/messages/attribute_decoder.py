@@ -2,7 +2,7 @@
 
 Treat-as-withdraw is a field of the result (``bad``), attribute discard leaves the attribute out,
 and only errors that make the rest of the message unreadable raise BgpPeerError.  The table in
-tests/unit/bird/test_update_errors.py has every case.
+tests/unit/agents/bird/test_update_errors.py has every case.
 """
 
 from __future__ import annotations

@@ -1,0 +1,1 @@
+"""Benchmarks of the network stack, Services and DNS."""

@@ -1,0 +1,176 @@
+"""``podwire kind``: what scripts and CI jobs for kind do."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import urllib.request
+from typing import TYPE_CHECKING
+
+import pytest
+import yaml
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cli.kind.images import destination, load_images
+from podwire.emulator.host.linux.trials import attempt, use_user_namespace
+from tests.support.cluster.joined_programs import UserPodwire, users
+from tests.support.harness import Podwire, wait_for
+from tests.support.programs.image_archives import BUSYBOX, busybox_layer, image, save_docker
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+CONFIG = """\
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+networking: {apiServerAddress: 127.0.0.8}
+nodes:
+- role: control-plane
+  extraPortMappings:
+  - {containerPort: 30080, hostPort: PORT, listenAddress: 127.0.0.7}
+- role: worker
+  labels: {tier: front}
+"""
+SERVICE = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {app: web}}
+spec: {containers: [{name: web, image: nginx}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec: {type: NodePort, selector: {app: web}, ports: [{port: 80, nodePort: 30080}]}
+"""
+
+
+# Stands for the local Docker, which has one image.
+DOCKER = """#!/bin/sh
+[ "$*" = "image inspect --format {{.Id}} me/app:1" ] && echo sha256:0 && exit
+[ "$*" = "save me/app:1" ] && exec cat FOLDER/app.tar
+echo "Error: No such image" >&2; exit 1
+"""
+
+
+@pytest.fixture
+def podwire(home: Path) -> UserPodwire:
+    """The command line of an ordinary user, whose Docker has built me/app:1."""
+    user = users()[-1]
+    folder = home / "job"
+    folder.mkdir()
+    (folder / "config").write_text(
+        "apiVersion: v1\nkind: Config\nusers: [{name: mine, user: {}}]\n"
+    )
+    engine = folder / "bin" / "docker"
+    engine.parent.mkdir()
+    engine.write_text(DOCKER.replace("FOLDER", str(folder)))
+    engine.chmod(0o755)
+    if user is not None:
+        home.chmod(0o755)
+        for path in (folder, folder / "config"):
+            os.chown(path, user, user)
+    found = UserPodwire(folder, f"job{os.getpid()}", user)
+    found.env["KUBECONFIG"] = str(folder / "config")
+    found.env["PATH"] = f"{engine.parent}:{found.env['PATH']}"
+    return found
+
+
+def test_a_job_for_kind_runs(podwire: UserPodwire) -> None:
+    name, port, folder = podwire.name, 18473, podwire.home
+    file = folder / "kind.yaml"
+    file.write_text(CONFIG.replace("PORT", str(port)))
+
+    def kind(*words: str, code: int = 0) -> tuple[str, str]:
+        done = podwire.run([podwire.python, "-m", "podwire", "kind", *words], check=False)
+        assert done.code == code, done.err
+        return done.out, done.err
+
+    out, told = kind("create", "cluster", "--name", name, "--config", str(file), "--wait", "1m")
+    try:
+        assert out == ""
+        assert f'Creating cluster "{name}" ...' in told
+        assert f'Set kubectl context to "kind-{name}"' in told
+        assert kind("get", "clusters")[0] == f"{name}\n"
+        assert kind("get", "nodes", "--name", name)[0].split() == [
+            f"{name}-control-plane",
+            f"{name}-worker",
+        ]
+        config = yaml.safe_load(kind("get", "kubeconfig", "--name", name)[0])
+        assert config["clusters"][0]["cluster"]["server"].startswith("https://127.0.0.8:")
+        # By that address, whose certificate kubectl checks.
+        podwire.kubectl("apply", "-f", "-", stdin=SERVICE)
+        podwire.kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=60s")
+        url = f"http://127.0.0.7:{port}/"
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        page = wait_for("the published port serves", lambda: _page(opener, url))
+        assert b"nginx" in page
+        assert "already present" in kind("load", "docker-image", "nginx", "--name", name)[1]
+        _, refusal = kind("load", "docker-image", "me/other:1", "--name", name, code=2)
+        assert '"me/other:1" not present locally' in refusal
+        _, refusal = kind("create", "cluster", "--name", name, code=1)
+        assert f'already exist for a cluster with the name "{name}"' in refusal
+        _check_own_image(podwire, kind)
+    finally:
+        kind("delete", "cluster", "--name", name)
+    assert kind("get", "clusters") == ("", "No kind clusters found.\n")
+    kept = yaml.safe_load((folder / "config").read_text())
+    assert (kept["users"], kept["contexts"]) == ([{"name": "mine", "user": {}}], [])
+
+
+def _check_own_image(podwire: UserPodwire, kind: Callable[..., tuple[str, str]]) -> None:
+    """A job loads the image that it has built, and runs it."""
+    if podwire.user is None and os.geteuid() == 0:
+        return
+    if attempt(use_user_namespace) is not None or shutil.which(BUSYBOX) is None:
+        return
+    layers = (busybox_layer(),)
+    for file, image_name in (("app.tar", "me/app:1"), ("tool.tar", "me/tool:1")):
+        made = image(layers, {"Cmd": ["echo", f"this is {image_name}"]})
+        save_docker(podwire.home / file, image_name, made)
+    _, told = kind("load", "docker-image", "me/app:1", "--name", podwire.name)
+    assert 'Image: "me/app:1" is loaded' in told
+    archive = str(podwire.home / "tool.tar")
+    assert "me/tool:1" in kind("load", "image-archive", archive, "--name", podwire.name)[1]
+    for name in ("app", "tool"):
+        words = ("--image-pull-policy=Never", "--restart=Never")
+        podwire.kubectl("run", name, f"--image=me/{name}:1", *words)
+        done = "--for=jsonpath={.status.phase}=Succeeded"
+        podwire.kubectl("wait", f"pod/{name}", done, "--timeout=60s")
+        assert podwire.kubectl("logs", name).out == f"this is me/{name}:1\n"
+    podwire.kubectl("run", "always", "--image=me/app:1", "--image-pull-policy=Always")
+    wait_for(
+        "the pull fails",
+        lambda: "set imagePullPolicy to IfNotPresent" in podwire.kubectl("get", "events").out,
+    )
+
+
+def _page(opener: urllib.request.OpenerDirector, url: str) -> bytes:
+    try:
+        with opener.open(url, timeout=5) as answer:
+            found: bytes = answer.read()
+            return found
+    except OSError:
+        return b""
+
+
+def test_what_cannot_be_had_is_refused_with_its_reason(home: Path) -> None:
+    file = home / "kind.yaml"
+    file.write_text(
+        "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
+        "nodes: [{extraMounts: [{hostPath: /a, containerPath: /b}]}]\n"
+    )
+    argv = [sys.executable, "-m", "podwire", "kind", "create", "cluster", "--config", str(file)]
+    env = {**Podwire(home, "kind").env, "KUBECONFIG": str(home / "config")}
+    done = subprocess.run(argv, env=env, capture_output=True, text=True, check=False)
+    assert done.returncode == 2
+    assert "nodes[0].extraMounts: pods cannot access host files" in done.stderr
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="is about clusters of root")
+def test_root_is_told_why_its_own_images_are_refused(tmp_path: Path) -> None:
+    with pytest.raises(UsageError, match="clusters started by root cannot run real images"):
+        list(load_images(destination(tmp_path), ["me/app:1"]))

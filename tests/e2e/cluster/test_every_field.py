@@ -1,0 +1,473 @@
+"""A cluster file means the same with processes and in virtual time, on every pod network.
+
+Each test starts one cluster and runs all checks concurrently.  A check names the fields whose
+effect it asserts; the schema shows that no field is left out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import dataclasses
+import datetime
+import json
+import os
+import re
+from ipaddress import ip_address, ip_network
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from aiohttp import web
+
+import podwire
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.spec.cluster_file import ClusterSpec, NodeSpec, load_spec
+from podwire.emulator.cluster.spec.schema import cluster_schema
+from podwire.emulator.cluster.virtual.unsupported import UNSUPPORTED
+from podwire.emulator.kube.client.errors import ApiError
+from podwire.emulator.kube.client.resource import PODS
+from podwire.emulator.userland.workloads.tls_files import self_signed, tls_context
+from tests.support.cluster.every_field import NETWORKS, SECOND_FILE, cluster_file
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterator
+    from pathlib import Path
+
+    from podwire import Cluster
+
+    Check = Callable[[Cluster], Awaitable[None]]
+
+pytestmark = pytest.mark.e2e
+MODES = ("real", "virtual")
+DEADLINE_S = 90
+MASTER, EDGE, BASTION = "10.50.0.11", "10.50.0.12", "10.50.2.14"
+# By the file that they are for: a network's name, "all" networks, or "second".
+CHECKS: dict[str, list[tuple[Check, tuple[str, ...]]]] = {}
+
+
+def check(file: str, *fields: str) -> Callable[[Check], Check]:
+    def register(function: Check) -> Check:
+        CHECKS.setdefault(file, []).append((function, fields))
+        return function
+
+    return register
+
+
+async def sh(cluster: Cluster, where: str, script: str) -> str:
+    done = await cluster.exec(where, "sh", "-c", script)
+    return done.stdout + done.stderr
+
+
+async def expect(cluster: Cluster, where: str, script: str, pattern: str) -> re.Match[str]:
+    """Repeat a command until its output matches."""
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + DEADLINE_S
+    while not (found := re.search(pattern, output := await sh(cluster, where, script))):
+        assert loop.time() < deadline, f"{where}: {script}: no {pattern!r} in:\n{output}"
+        await asyncio.sleep(0.3)
+    return found
+
+
+async def is_missing(cluster: Cluster, name: str, namespace: str = "default") -> bool:
+    try:
+        await cluster.get(name, namespace=namespace)
+    except ApiError as error:
+        return error.is_not_found
+    return False
+
+
+async def pod_ip(cluster: Cluster, name: str) -> str:
+    return (await cluster.get(f"pod/{name}"))["status"]["podIP"]
+
+
+def manifest(kind: str, name: str, version: str = "v1", **fields: Any) -> dict[str, Any]:
+    metadata = {"name": name, "labels": {"app": name}}
+    return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
+
+
+async def start_pods(cluster: Cluster, here: str, there: str) -> None:
+    """Start the pod ``web`` with a host port on one node, and ``probe`` on another."""
+    server = {
+        "name": "c",
+        "image": "nginx:1.25",
+        "ports": [{"containerPort": 80, "hostPort": 8088}],
+    }
+    client = {"name": "c", "image": "nicolaka/netshoot", "command": ["sleep", "86400"]}
+    for name, node, container in (("web", here, server), ("probe", there, client)):
+        await cluster.apply(
+            manifest("Pod", name, spec={"nodeName": node, "containers": [container]})
+        )
+    for name in ("web", "probe"):
+        await cluster.wait(f"pod/{name}", timeout=DEADLINE_S)
+
+
+def run_checks(file: dict[str, Any], mode: Any, directory: Path, *groups: str) -> None:
+    path = directory / "cluster.yaml"
+    path.write_text(json.dumps(file))
+    spec = load_spec(path.read_text())
+    nodes = [spec.node_name(node) for node in spec.nodes if node.takes_pods]
+    checks = [function for group in groups for function, _ in CHECKS[group]]
+
+    async def main() -> list[Any]:
+        async with podwire.Cluster(path, name=file.get("name"), time=mode) as cluster:
+            await start_pods(cluster, *nodes)
+            return await asyncio.gather(*(each(cluster) for each in checks), return_exceptions=True)
+
+    results = zip(checks, podwire.run(main, time=mode), strict=True)
+    failures = [f"{each.__name__}: {error!r}" for each, error in results if error is not None]
+    assert not failures, "\n".join(failures)
+
+
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("network", NETWORKS)
+def test_every_field_has_its_effect(network: str, mode: str, tmp_path: Path) -> None:
+    run_checks(cluster_file(network, f"fields-{os.getpid()}"), mode, tmp_path, "all", network)
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_the_fields_that_exclude_others_have_their_effect(mode: str, tmp_path: Path) -> None:
+    run_checks(SECOND_FILE, mode, tmp_path, "second")
+
+
+# -- all networks ----------------------------------------------------------------------------------
+
+
+@check("all", "name")
+async def name(cluster: Cluster) -> None:
+    assert f"fields-{os.getpid()}" in await sh(cluster, "edge", "cat /root/.kube/config")
+
+
+@check("all", "nodes[].name", "nodes[].ip", "nodes[].gateway", "nodeNetwork.gateway")
+async def addresses(cluster: Cluster) -> None:
+    assert cluster.nodes == ("master", "edge", "late", "bastion")
+    assert await sh(cluster, "edge", "hostname") == "edge\n"
+    assert f"inet {EDGE}/24 " in await sh(cluster, "edge", "ip addr show eth0")
+    for node, gateway in (("master", "10.50.0.253"), ("edge", "10.50.0.254")):
+        assert f"default via {gateway} " in await sh(cluster, node, "ip route")
+        await expect(cluster, node, f"ping -c 1 {gateway}", "1 received")
+
+
+@check("all", "nodeNetwork.cidr", "nodes[].kubelet")
+async def a_machine_behind_the_gateway(cluster: Cluster) -> None:
+    assert await is_missing(cluster, f"node/{BASTION}")
+    await expect(cluster, "edge", "getent hosts bastion", BASTION)
+    await expect(
+        cluster, "edge", f"traceroute -n {BASTION}", rf"1 +10.50.0.254 .*\n +2 +{BASTION} "
+    )
+    assert (await cluster.exec("bastion", "cat", stdin="typed")).stdout == "typed"
+
+
+@check("all", "nodeNames", "nodes[].labels", "nodes[].schedulable", "nodes[].zone", "zones.count")
+@check("all", "nodes[].taints[].key", "nodes[].taints[].value", "nodes[].taints[].effect")
+async def node_object(cluster: Cluster) -> None:
+    node = await cluster.get(f"node/{MASTER}")
+    assert node["metadata"]["labels"]["tier"] == "control"
+    assert node["metadata"]["labels"]["topology.kubernetes.io/zone"] == "zone-1"
+    assert node["spec"]["unschedulable"]
+    taint = {"key": "dedicated", "value": "infra", "effect": "PreferNoSchedule"}
+    assert taint in node["spec"]["taints"]
+
+
+@check("all", "zones.delay")
+async def latency_between_zones(cluster: Cluster) -> None:
+    found = await expect(cluster, "edge", f"ping -c 1 {MASTER}", r"time=([\d.]+) ms")
+    assert float(found[1]) >= 10
+
+
+@check("all", "nodes[].files", "nodes[].images", "dockerBridge")
+async def disk_and_devices(cluster: Cluster) -> None:
+    assert await sh(cluster, "edge", "cat /root/motd") == "welcome\n"
+    assert "inet 172.18.0.1/16 " in await sh(cluster, "edge", "ip addr show docker0")
+    await expect(cluster, "edge", "kubectl get events", r'nginx:1.25" already present')
+
+
+@check("all", "nodes[].joinsLast")
+async def dns_is_not_on_the_last_node(cluster: Cluster) -> None:
+    pods = await cluster._api.client.list(PODS, "kube-system", label_selector="k8s-app=kube-dns")
+    assert [pod["spec"]["nodeName"] for pod in pods.items] == [EDGE, EDGE]
+
+
+@check("all", "network.podCIDR")
+async def pods_reach_each_other_and_host_ports(cluster: Cluster) -> None:
+    address = await pod_ip(cluster, "web")
+    assert ip_address(address) in ip_network("10.200.0.0/16")
+    await expect(cluster, "probe", f"curl -sm 2 {address}", "Welcome to nginx")
+    await expect(cluster, "bastion", f"curl -sm 2 {EDGE}:8088", "Welcome to nginx")
+
+
+@check("all", "serviceCIDR", "nodePortRange", "loadBalancerPool", "kubeProxy.mode")
+async def services(cluster: Cluster) -> None:
+    assert (await cluster.get("service/kubernetes"))["spec"]["clusterIP"] == "10.96.0.1"
+    assert "nameserver 10.96.0.10\n" in await sh(cluster, "probe", "cat /etc/resolv.conf")
+    spec = {"type": "LoadBalancer", "selector": {"app": "web"}, "ports": [{"port": 80}]}
+    (service,) = await cluster.apply(manifest("Service", "web", spec=spec))
+    port = service["spec"]["ports"][0]["nodePort"]
+    assert 31000 <= port <= 31009
+    await expect(cluster, "probe", "curl -sm 2 web", "Welcome to nginx")
+    await expect(cluster, "edge", "kubectl get service web", r" 10\.50\.15\.\d+ ")
+    assert "default/web" in await sh(cluster, "edge", "nft list ruleset")
+    await expect(cluster, "bastion", f"curl -sm 2 {EDGE}:{port}", "Welcome to nginx")
+
+
+@check("all", "clients")
+async def client(cluster: Cluster) -> None:
+    await expect(cluster, "edge", "ping -c 1 client-0", r"(?s)10\.50\.0\.10.* 1 received")
+
+
+@check("all", "controlPlane.ip", "etcd.ip", "rbac")
+async def servers(cluster: Cluster) -> None:
+    endpoints = await cluster.get("endpoints/kubernetes")
+    assert endpoints["subsets"][0]["addresses"] == [{"ip": MASTER}]
+    await expect(cluster, "edge", "curl -sm 2 10.50.0.9:2379/version", "etcdserver")
+    account = "/var/run/secrets/kubernetes.io/serviceaccount"
+    curl = f'curl -sm 5 --cacert {account}/ca.crt -H "Authorization: Bearer $(cat {account}/token)"'
+    await expect(cluster, "probe", f"{curl} https://10.96.0.1/api/v1/pods", "pods is forbidden")
+
+
+async def heartbeat_packets(cluster: Cluster, node: str, node_name: str) -> int:
+    """Count the packets that a node sends to the API server during one renewal of its lease."""
+    await sh(cluster, node, "iptables -t raw -A OUTPUT -p tcp --dport 6443")
+    await renewals(cluster, node_name, 3)
+    found = await expect(cluster, node, "iptables -t raw -S OUTPUT -v", r"6443 -c (\d+)")
+    return int(found[1])
+
+
+async def renewals(cluster: Cluster, node: str, count: int) -> list[datetime.datetime]:
+    seen: dict[str, None] = {}
+    async with asyncio.timeout(DEADLINE_S):
+        while len(seen) < count:
+            lease = await cluster.get(f"lease/{node}", namespace="kube-node-lease")
+            seen[lease["spec"]["renewTime"]] = None
+            await asyncio.sleep(0.3)
+    return [datetime.datetime.fromisoformat(each) for each in seen]
+
+
+@check("all", "controlTraffic")
+async def control_traffic_is_not_emulated(cluster: Cluster) -> None:
+    assert await heartbeat_packets(cluster, "master", MASTER) == 0
+
+
+@check("all", "timings.notReadyAfter", "timings.evictAfter")
+async def timings(cluster: Cluster) -> None:
+    tolerations = (await cluster.get("pod/web"))["spec"]["tolerations"]
+    assert [each["tolerationSeconds"] for each in tolerations] == [77, 77]
+    # Heartbeats come five times within notReadyAfter, and otherwise every 10 s.
+    *_, before, last = await renewals(cluster, EDGE, 3)
+    assert (last - before).total_seconds() < 9
+
+
+@check("all", "addons.ingress", "addons.metrics", "addons.storageClass")
+async def addons(cluster: Cluster) -> None:
+    assert await is_missing(cluster, "ingressclass/nginx")
+    assert not await is_missing(cluster, "storageclass/standard")
+    assert (await cluster._api.client.raw("GET", "/apis/metrics.k8s.io/v1beta1")).status == 404
+
+
+@check("all")
+async def admission_webhook(cluster: Cluster) -> None:
+    async def deny(request: web.Request) -> web.Response:
+        review = await request.json()
+        response = {"uid": review["request"]["uid"], "allowed": False, "status": {"message": "no!"}}
+        return web.json_response({**review, "request": None, "response": response})
+
+    application = web.Application()
+    application.router.add_post("/", deny)
+    # Valid from 2025 on, for the real clock and the virtual one.
+    certificate, key = self_signed("CN=hook", ["hook.default.svc"], 1_735_689_600)
+    hook = {
+        "name": "deny.example.com",
+        "clientConfig": {
+            "service": {"namespace": "default", "name": "hook"},
+            "caBundle": base64.b64encode(certificate).decode(),
+        },
+        "rules": [
+            {
+                "apiGroups": [""],
+                "apiVersions": ["v1"],
+                "operations": ["*"],
+                "resources": ["secrets"],
+            }
+        ],
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+    }
+    kind, version = "ValidatingWebhookConfiguration", "admissionregistration.k8s.io/v1"
+    tls = tls_context(certificate, key)
+    async with cluster.serve(application, name="hook", port=443, node=EDGE, tls=tls):
+        await cluster.apply(manifest(kind, "deny", version, webhooks=[hook]))
+        with pytest.raises(ApiError, match="denied the request: no!"):
+            await cluster.apply(manifest("Secret", "denied"))
+
+
+# -- each network ----------------------------------------------------------------------------------
+
+
+@check("flannel", "network.subnetLen", "network.backend", "network.reservations")
+async def flannel_routes(cluster: Cluster) -> None:
+    await expect(cluster, "late", "ip route", f"10.200.7.0/26 via {EDGE} dev eth0")
+    await expect(cluster, "edge", "ip route", f"/26 via {MASTER} dev eth0")
+
+
+@check("flannel", "network.networkPolicies")
+async def flannel_policies(cluster: Cluster) -> None:
+    spec = {"podSelector": {"matchLabels": {"app": "probe"}}, "policyTypes": ["Ingress"]}
+    await cluster.apply(manifest("NetworkPolicy", "deny", "networking.k8s.io/v1", spec=spec))
+    address = await pod_ip(cluster, "probe")
+    await expect(cluster, "late", "iptables-save", "POD-POLICY")
+    await expect(cluster, "edge", f"ping -c 1 -W 1 {address}", " 0 received")
+
+
+@check("calico", "network.blockSize", "network.ipipMode")
+async def calico_pool(cluster: Cluster) -> None:
+    await expect(cluster, "master", "ip route", f"/28 via {EDGE} dev eth0")
+    await expect(cluster, "late", "ip route", f"/28 via {EDGE} dev tunl0")
+
+
+@check("calico", "network.asNumber", "network.birdDialect", "network.mrtMessages")
+@check("calico", "network.bgpPort")
+async def calico_bgp(cluster: Cluster) -> None:
+    # With controlTraffic: host, the sessions are connections to bgpPort.
+    await expect(cluster, "edge", "birdc show protocols all", r"Neighbor AS: +65001")
+    await expect(cluster, "edge", "birdc show protocols", r"(?s)BIRD 2.*Established")
+    await expect(cluster, "edge", "wc -c /var/log/calico/bird/messages.mrt", r"^ *[1-9]")
+
+
+@check("calico", "network.bfd.interval", "network.bfd.multiplier", "network.bfd.graceful")
+async def calico_bfd(cluster: Cluster) -> None:
+    await expect(cluster, "edge", "birdc show bfd sessions", rf"{MASTER} .* Up .* 2\.000 +60\.000")
+    await expect(cluster, "edge", "cat /etc/calico/confd/config/bird.cfg", "bfd graceful")
+
+
+@check("gossip", "network.subnetLen", "network.serf")
+async def gossip_routes(cluster: Cluster) -> None:
+    await expect(cluster, "late", "ip route", r"10\.200\.\d+\.\d+/26 via")
+    assert "not found" in await sh(cluster, "late", "serf members")
+
+
+@check("gossip", "network.encryption", "network.profile")
+async def gossip_messages(cluster: Cluster) -> None:
+    # The default profile probes every second; a probe has the name of its target.
+    async with asyncio.timeout(DEADLINE_S), cluster.capture("edge", interface="eth0") as packets:
+        port, counts = (7946).to_bytes(2) * 2, [0]
+        while not (counts[-1] and counts[-2] == counts[-1]):
+            await asyncio.sleep(1.5)
+            messages = [each.data for each in packets if each.data[20:24] == port]
+            counts.append(len(messages))
+    assert not any(b"edge" in each for each in messages)
+
+
+@check("weave", "network.password", "network.mtu")
+async def weave_links(cluster: Cluster) -> None:
+    await expect(cluster, "edge", "weave status", "Encryption: enabled")
+    assert " mtu 1300 " in await sh(cluster, "probe", "ip link show eth0")
+
+
+@check("weave", "network.joining")
+async def weave_ring(cluster: Cluster) -> None:
+    # By consensus the three nodes would own a third each.
+    ring = await sh(cluster, "edge", "weave status ipam")
+    assert re.search(r"\(master\) .* \((50|25)\.0% of total", ring), ring
+
+
+# -- the second file -------------------------------------------------------------------------------
+
+
+@check("second", "era")
+async def era(cluster: Cluster) -> None:
+    node = await cluster.get("node/node-0")
+    assert node["status"]["nodeInfo"]["kubeletVersion"] == "v1.11.1"
+    assert b'"v1.11.1"' in (await cluster._api.client.raw("GET", "/version")).body
+
+
+@check("second", "dns")
+async def no_dns(cluster: Cluster) -> None:
+    assert await is_missing(cluster, "service/kube-dns", "kube-system")
+    async with cluster.session():  # does not wait for DNS
+        assert not cluster.has_dns
+
+
+@check("second", "controlTraffic")
+async def control_traffic_is_emulated(cluster: Cluster) -> None:
+    await sh(cluster, "node-0", "iptables -t raw -A OUTPUT -p tcp --dport 6443")
+    await cluster.apply(manifest("Service", "news", spec={"ports": [{"port": 80}]}))
+    await expect(cluster, "node-0", "iptables -t raw -S OUTPUT -v", "6443 -c [1-9]")
+
+
+@check("second", "network.vxlanMode", "network.nodeToNodeMesh", "network.natOutgoing")
+async def calico_without_bgp_and_nat(cluster: Cluster) -> None:
+    await expect(cluster, "node-1", "calicoctl get ippool -o wide", r"192.168.0.0/16 +false ")
+    await expect(cluster, "node-1", "ip route", "dev vxlan.calico")
+    await expect(cluster, "probe", f"curl -sm 2 {await pod_ip(cluster, 'web')}", "Welcome to nginx")
+    assert "Mesh_" not in (await expect(cluster, "node-1", "birdc show protocols", "BIRD")).string
+
+
+# -- no field is left out --------------------------------------------------------------------------
+
+REJECTED = {field for each in UNSUPPORTED for field in (each.field, *each.dependents)}
+# Values of the fields that virtual time rejects; other tests run them with processes.
+REJECTED_FILES: dict[str, dict[str, Any]] = {
+    "etcd.endpoints": {"etcd": {"endpoints": ["http://etcd.invalid:2379"], "user": "a:b"}},
+    "externalDNS": {"externalDNS": True},
+    "images.source": {"images": {"source": "local"}},
+    "images.hostPaths": {"images": {"hostPaths": ["/srv"]}},
+    "network.bmp": {"network": {"type": "calico", "bmp": "collector.invalid:11019"}},
+    "nodes[].ports": {"nodes": [{"ports": ["8080:30080"]}]},
+    "open": {"open": True},
+}
+
+
+def fields_of(schema: dict[str, Any], path: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the path and schema of each field that has no fields itself."""
+    if "properties" in schema.get("items", {}):
+        yield from fields_of(schema["items"], f"{path}[]")
+    elif "properties" not in schema:
+        yield path, schema
+    for key, field in schema.get("properties", {}).items():
+        yield from fields_of(field, f"{path}.{key}".lstrip("."))
+
+
+def values_of(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    yield path, value
+    for key, item in value.items() if isinstance(value, dict) else ():
+        yield from values_of(item, f"{path}.{key}".lstrip("."))
+    for item in value if isinstance(value, list) else ():
+        yield from values_of(item, f"{path}[]")
+
+
+@pytest.mark.parametrize("network", NETWORKS)
+def test_every_field_of_the_schema_is_set_and_checked_or_rejected(network: str) -> None:
+    schema = cluster_schema([*NETWORKS])
+    schema["properties"]["network"] = schema["definitions"][network]
+    fields = dict(fields_of(schema))
+    defaults = {path: field.get("default") for path, field in fields.items()}
+    choices = {path: {*field.get("enum", ())} - {None} for path, field in fields.items()}
+    files = {"all": cluster_file(network), network: cluster_file(network), "second": SECOND_FILE}
+    covered = {"network.type", *(path for path, values in choices.items() if len(values) == 1)}
+    covered.add("network.seed")  # its effect is a whole allocation: see test_weave.py
+    for group, file in files.items():
+        changed = {path for path, value in values_of(file) if value != defaults.get(path, value)}
+        covered |= changed & {path for _, paths in CHECKS[group] for path in paths}
+    assert not covered & REJECTED
+    assert defaults.keys() - covered - REJECTED == set()
+
+
+def test_every_attribute_of_the_spec_is_changed_by_one_of_the_files() -> None:
+    files = (cluster_file("flannel"), SECOND_FILE, *REJECTED_FILES.values())
+    default, *specs = (load_spec(json.dumps(file)) for file in ({}, *files))
+    machines = [machine for spec in specs for machine in spec.machines]
+    for kind, plain, changed in (
+        (ClusterSpec, default, specs),
+        (NodeSpec, default.nodes[0], machines),
+    ):
+        for field in dataclasses.fields(kind):
+            values = [getattr(each, field.name) for each in changed]
+            assert any(value != getattr(plain, field.name) for value in values), field.name
+
+
+@pytest.mark.parametrize("field", [each.field for each in UNSUPPORTED])
+def test_virtual_time_rejects_a_field_by_name(field: str, tmp_path: Path) -> None:
+    path = tmp_path / "cluster.yaml"
+    path.write_text(json.dumps(REJECTED_FILES[field]))
+    message = rf'^{re.escape(field)}: not supported in virtual time, .*, or use time="real"$'
+    with pytest.raises(UsageError, match=message):
+        podwire.Cluster(path, time="virtual")

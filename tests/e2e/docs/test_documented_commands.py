@@ -1,0 +1,124 @@
+"""Runs the commands of Getting started and of the README as a reader types them.
+
+tests/support/documented_commands.py describes the conventions that the pages follow.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import sys
+from typing import TYPE_CHECKING, Final
+
+import pytest
+
+from tests.support.documented_commands import Page, matches, parse
+from tests.support.harness import Done, Podwire
+from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+
+README: Final = "README.md"
+GETTING_STARTED: Final = "docs/getting-started.md"
+# Every other command is run.  Each of these names the test that covers it, or the reason.
+NOT_RUN: Final = {
+    "python3 -m venv ~/.venvs/podwire": "tests/e2e/packaging/test_installing.py",
+    ". ~/.venvs/podwire/bin/activate": "tests/e2e/packaging/test_installing.py",
+    "pip install .": "tests/e2e/packaging/test_installing.py",
+    "make demo": "tests/e2e/docs/test_demo.py",
+    "make test": "it runs this test",
+    "docker compose up -d --build": "tests/e2e/packaging/test_compose.py",
+    "docker compose exec -T controlplane podwire kubeconfig --raw > kubeconfig": (
+        "tests/e2e/packaging/test_compose.py"
+    ),
+    "export KUBECONFIG=$PWD/kubeconfig": "tests/e2e/packaging/test_compose.py",
+    "kubectl get nodes -o wide": "tests/e2e/packaging/test_compose.py",
+}
+# What a reader without kubectl gets; --builtin hides the one that is installed here.
+BUILTIN_KUBECTL: Final = 'kubectl() { podwire kubectl --builtin "$@"; }'
+
+
+def read(page: str) -> Page:
+    return parse((ROOT / page).read_text())
+
+
+def without_comment(command: str) -> str:
+    return re.sub(r"\s+# .*", "", command)
+
+
+class Shell:
+    """A reader's shell in the clone: exported variables persist from one command to the next."""
+
+    def __init__(self, home: Path) -> None:
+        self.podwire = Podwire(home, "podwire")
+        self.podwire.env.pop("KUBECONFIG", None)
+        self.functions = ""
+        self._variables = home / "variables"
+
+    def type(self, command: str) -> Done:
+        """Run a command, with stderr merged into stdout as in a terminal."""
+        if command.startswith("kubectl "):
+            assert "KUBECONFIG" in self.podwire.env, f"{command}: no cluster has been selected"
+        script = (
+            f'exec 2>&1; cd "$1"\n{self.functions}\n{command}\ncode=$?; env -0 > "$2"; exit $code'
+        )
+        argv = ["bash", "-o", "pipefail", "-c", script, "bash", str(ROOT), str(self._variables)]
+        done = self.podwire.run(argv, check=False)
+        entries = os.fsdecode(self._variables.read_bytes()).split("\0")[:-1]
+        self.podwire.env = dict(entry.split("=", 1) for entry in entries)
+        return done
+
+
+@pytest.fixture
+def shell(home: Path) -> Iterator[Shell]:
+    shell = Shell(home)
+    yield shell
+    if (home / "podwire").exists():
+        shell.podwire.run(["podwire", "down"])
+
+
+@pytest.mark.parametrize(("page", "kubectl"), [(GETTING_STARTED, "stock"), (README, "built-in")])
+def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: Shell) -> None:
+    if kubectl == "built-in":
+        shell.functions = BUILTIN_KUBECTL
+    elif shutil.which("kubectl", path=shell.podwire.env["PATH"]) is None:
+        pytest.skip("kubectl is not installed")
+    transcript = ""
+    for step in read(page).steps:
+        output = ""
+        for command in step.commands:
+            if without_comment(command) in NOT_RUN:
+                continue
+            done = shell.type(command)
+            output += done.out
+            transcript += f"$ {command}\n{done.out}"
+            assert done.code == step.exit_code, transcript
+        if step.output is not None:
+            assert matches(step.output, output), f"{page} shows:\n{step.output}\nGot:\n{output}"
+    assert "$ podwire trace" in transcript
+    assert not (shell.podwire.home / "podwire").exists(), "the page leaves its cluster behind"
+
+
+def test_the_python_example_of_the_readme_passes(home: Path, tmp_path: Path) -> None:
+    (example,) = read(README).python
+    path = tmp_path / "test_example.py"
+    path.write_text(example)
+    done = Podwire(home, "podwire").run([sys.executable, "-m", "pytest", "-q", str(path)])
+    assert "1 passed" in done.out
+
+
+def test_the_list_of_commands_that_are_not_run_is_current() -> None:
+    documented = {
+        without_comment(command)
+        for page in (README, GETTING_STARTED)
+        for step in read(page).steps
+        for command in step.commands
+    }
+    assert set(NOT_RUN) <= documented
+    for reason in NOT_RUN.values():
+        assert not reason.startswith("tests/") or (ROOT / reason).exists()

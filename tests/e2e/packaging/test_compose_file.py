@@ -1,0 +1,134 @@
+"""compose.yaml without an engine: its services on machines of their own, joined by short frames.
+
+test_compose.py does the same with a real engine, where one runs.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from typing import TYPE_CHECKING, Any, Final
+
+import pytest
+import yaml
+
+from podwire import healthcheck
+from tests.support.harness import Podwire, wait_for
+from tests.support.net.segment import Segment
+from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+START_S: Final = 60.0
+STOP_S: Final = 10.0
+SIZE: Final = 5_000_000
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.root,
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can make network namespaces"),
+]
+
+
+class Services:
+    """The services of compose.yaml, each a process on a machine with the container's addresses."""
+
+    def __init__(self, home: Path) -> None:
+        # As compose does without variables.
+        text = re.sub(r"\$\{\w+:-([^}]*)\}", r"\1", (ROOT / "compose.yaml").read_text())
+        self.file = yaml.safe_load(text)
+        (network,) = self.file["networks"]["segment"]["ipam"]["config"]
+        self.segment = Segment(f"{network['gateway']}/{network['subnet'].partition('/')[2]}")
+        self.host = Podwire(home, "podwire")
+        self.running: list[subprocess.Popen[bytes]] = []
+
+    def start(self, service: str, name: str, address: str) -> None:
+        """Start a service and wait for its health check, as others that depend on it do."""
+        health = self.host.home / f"{name}.health"
+        places = {
+            "/etc/podwire/cluster.yaml": str(ROOT / "examples/compose-cluster.yaml"),
+            "--data-dir=/var/lib/etcd": f"--data-dir={self.host.home / 'etcd'}",
+        }
+        words = [places.get(word, word) for word in self.file["services"][service]["command"]]
+        with (self.host.home / f"{name}.log").open("wb") as log:
+            process = subprocess.Popen(
+                [*self.segment.add(name, address), sys.executable, "-m", "podwire", *words],
+                env={**self.host.env, healthcheck.VARIABLE: str(health)},
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+        self.running.append(process)
+        if not healthcheck.ask(str(health), time.monotonic() + START_S):
+            pytest.fail(f"{name} is not ready:\n{(self.host.home / f'{name}.log').read_text()}")
+
+    def run(self, *argv: str, stdin: bytes = b"") -> bytes:
+        """The output of a command on the host."""
+        inside = ["ip", "netns", "exec", self.segment.host, *argv]
+        done = subprocess.run(
+            inside, env=self.host.env, input=stdin, capture_output=True, check=False, timeout=60
+        )
+        assert done.returncode == 0, done.stderr.decode()
+        return done.stdout
+
+    def close(self) -> None:
+        for process in reversed(self.running):
+            process.terminate()
+        for process in self.running:
+            process.wait(STOP_S)
+        self.segment.close()
+
+
+@pytest.fixture(scope="module")
+def services(home: Path) -> Iterator[Services]:
+    try:
+        made = Services(home)
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"no network namespace can be made: {error}")
+    try:
+        for name in ("etcd", "controlplane", "kube-0"):
+            network = made.file["services"][name]["networks"]["segment"]
+            made.start(name, name, network["ipv4_address"])
+        # A container of the scaled service has what address is free.
+        made.start("node", "node-1", "10.10.72.0")
+        made.host.env["KUBECONFIG"] = str(home / "podwire" / "kubeconfig")
+        yield made
+    finally:
+        made.close()
+
+
+def test_nodes_are_called_and_addressed_like_their_machines(services: Services) -> None:
+    def read() -> dict[str, str] | None:
+        nodes = json.loads(services.run("kubectl", "get", "nodes", "-o", "json"))["items"]
+        if not all(node["status"].get("addresses") for node in nodes):
+            return None
+        return {
+            node["metadata"]["name"]: node["status"]["addresses"][0]["address"] for node in nodes
+        }
+
+    found = wait_for("all nodes have told their addresses", read)
+    assert found == {"kube-0": "10.10.68.222", "node-1": "10.10.72.0"}
+
+
+def test_megabytes_pass_a_network_of_short_frames(services: Services) -> None:
+    services.run("kubectl", "create", "deployment", "web", "--image=nginx:1.7.9", "--replicas=2")
+    services.run("kubectl", "rollout", "status", "deployment/web", "--timeout=30s")
+    pods: list[dict[str, Any]] = json.loads(
+        services.run("kubectl", "get", "pods", "-l", "app=web", "-o", "json")
+    )["items"]
+    server, client = (pod["metadata"]["name"] for pod in pods)
+    assert len({pod["spec"]["nodeName"] for pod in pods}) == 2
+    page = os.urandom(SIZE)
+    write = ("sh", "-c", "cat > /usr/share/nginx/html/big")
+    services.run("kubectl", "exec", "-i", server, "--", *write, stdin=page)
+    url = f"http://{pods[0]['status']['podIP']}/big"
+    assert services.run("kubectl", "exec", client, "--", "curl", "-sS", url) == page
+    status = json.loads(services.run(sys.executable, "-m", "podwire", "status", "-o", "json"))
+    assert [node["counters"]["send_drops"] for node in status["nodes"]] == [0, 0]
+    assert max(node["counters"]["sent"] for node in status["nodes"]) > SIZE / 1450

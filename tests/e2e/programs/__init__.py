@@ -1,0 +1,1 @@
+"""End-to-end tests of images and the programs in pods."""

@@ -1,0 +1,494 @@
+"""Pods of real images in a cluster of an ordinary user: what Kubernetes promises a container."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+import pty
+import shutil
+import signal
+import struct
+import subprocess
+import sys
+import tarfile
+import termios
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.emulator.host.linux.runner import MAX_PROCESSES
+from tests.support.cluster.joined_programs import UserPodwire, skip_without_namespaces, users
+from tests.support.harness import wait_for
+from tests.support.programs.docker_registry import serve_any_registry
+from tests.support.programs.image_archives import (
+    BUSYBOX,
+    busybox_layer,
+    entry,
+    image,
+    pack,
+    save_docker,
+    save_layout,
+)
+from tests.support.programs.image_registry import SLOW, serve_images
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.programs.docker_registry import AnyRegistry
+    from tests.support.programs.image_archives import Made
+
+pytestmark = pytest.mark.e2e
+
+SERVER = {"Entrypoint": ["httpd", "-f", "-p", "80", "-h", "/srv"], "User": "web"}
+CLUSTER = "nodes: 2\nimages: {source: registry, hostPaths: [FOLDER]}\n"
+# Stands for the program of an engine that has one image.
+DOCKER = """#!/bin/sh
+[ "$*" = "image inspect --format {{.Id}} built:1" ] && echo sha256:0 && exit
+[ "$*" = "save built:1" ] && exec cat FOLDER/built.tar
+echo "Error: No such image" >&2; exit 1
+"""
+# Says when it is told to end, and ends with a code of its own.
+POLITE = "trap 'echo bye; exit 7' TERM; echo ready; while :; do sleep 0.1; done"
+
+
+def fish() -> Made:
+    return image((busybox_layer(),), {"Cmd": ["echo", "trout"]})
+
+
+def pod(name: str, image_name: str, *command: str, **more: Any) -> dict[str, Any]:
+    """A pod with one container; ``more`` goes to the pod's spec or, if known there, to it."""
+    inner = {"name": "main", "image": image_name}
+    if command:
+        inner["command"] = [*command]  # type: ignore[assignment]
+    fields = ("env", "volumeMounts", "readinessProbe", "livenessProbe", "stdin", "securityContext",
+              "resources")  # fmt: skip
+    inner |= {key: more.pop(key) for key in fields if key in more}
+    spec = {"containers": [inner], "terminationGracePeriodSeconds": 5, **more}
+    metadata = {"name": name, "labels": {"run": name}}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+
+def objects(cluster: str) -> list[dict[str, Any]]:
+    """A server with everything that a pod can give it, its Service, and a built-in client."""
+    mounts = [
+        {"name": "page", "mountPath": "/srv"},
+        {"name": "scripts", "mountPath": "/scripts"},
+        {"name": "scratch", "mountPath": "/scratch"},
+    ]
+    volumes = [
+        {"name": "page", "configMap": {"name": "page"}},
+        {"name": "scripts", "secret": {"secretName": "scripts", "defaultMode": 0o755}},
+        {"name": "scratch", "emptyDir": {}},
+    ]
+    probe = {"httpGet": {"path": "/", "port": 80}, "periodSeconds": 1}
+    alive = {"exec": {"command": ["grep", "web", "/etc/passwd"]}, "periodSeconds": 1}
+    env = [
+        {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}},
+        {"name": "CLUSTER", "value": cluster},
+    ]
+    first = {"name": "first", "image": "shop:dev", "command": ["sh", "-c", "echo 1 > /scratch/a"]}
+    first["volumeMounts"] = mounts[2:]  # type: ignore[assignment]
+    server = pod(
+        "shop",
+        "shop:dev",
+        env=env,
+        volumes=volumes,
+        volumeMounts=mounts,
+        readinessProbe=probe,
+        livenessProbe=alive,
+        initContainers=[first],
+    )
+    head = {"apiVersion": "v1", "metadata": {"name": "page"}, "kind": "ConfigMap"}
+    service = {"selector": {"run": "shop"}, "ports": [{"port": 80}]}
+    return [
+        {**head, "data": {"index.html": "fresh fish\n"}},
+        {**head, "kind": "Secret", "metadata": {"name": "scripts"},
+         "stringData": {"greet": "#!/bin/sh\necho hello $1\n"}},
+        {**head, "kind": "Service", "metadata": {"name": "shop"}, "spec": service},
+        server,
+        pod("client", "busybox", "sleep", "100000"),
+        pod("polite", "tools:1", "sh", "-c", POLITE),
+    ]  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def registry() -> Iterator[AnyRegistry]:
+    with serve_any_registry() as found:
+        yield found
+
+
+@pytest.fixture(scope="module")
+def cluster(home: Path, registry: AnyRegistry) -> Iterator[UserPodwire]:
+    """A cluster with these pods; its user has loaded three images."""
+    skip_without_namespaces()
+    for program in (BUSYBOX, "kubectl"):
+        search = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        if shutil.which(program, path=search) is None:
+            pytest.skip(f"{program} is not installed")
+    user = users()[-1]
+    folder = home / "real"
+    folder.mkdir()
+    layers = (busybox_layer(), pack((entry("etc/.wh.passwd"),)))
+    owned = entry("home/web", kind=tarfile.DIRTYPE, mode=0o700, owner=999)
+    save_docker(folder / "shop.tar", "shop:dev", image((layers[0], pack((owned,))), SERVER))
+    save_layout(folder / "tools.tar", "tools:1", image(layers, {"Cmd": ["sh"]}))
+    (folder / "cluster.yaml").write_text(CLUSTER.replace("FOLDER", str(folder / "data")))
+    (folder / "data").mkdir(mode=0o777)
+    (folder / "data" / "out").symlink_to(folder)
+    if user is not None:
+        os.chown(folder / "data", user, user)
+        home.chmod(0o755)
+        os.chown(folder, user, user)
+    # All of Docker Hub's names lead to this registry: nothing outside is asked.
+    hosts = folder / "certs.d" / "docker.io" / "hosts.toml"
+    hosts.parent.mkdir(parents=True)
+    hosts.write_text(f'server = "http://{registry.host}"\n')
+    registry.push("library/fish:1", fish())
+    strict = {"Cmd": ["sh"], "StopSignal": "SIGUSR1"}
+    registry.push("library/strict:1", image(layers[:1], strict))
+    podwire = UserPodwire(folder, f"i{os.getpid()}", user)
+    engine = folder / "bin" / "docker"
+    engine.parent.mkdir()
+    engine.write_text(DOCKER.replace("FOLDER", str(folder)))
+    engine.chmod(0o755)
+    podwire.env["PATH"] = f"{engine.parent}:{podwire.env['PATH']}"
+    save_docker(folder / "built.tar", "built:1", image(layers[:1], {"Cmd": ["echo", "built here"]}))
+    load = [podwire.python, "-m", "podwire", "images", "load"]
+    for name in ("shop.tar", "tools.tar"):
+        podwire.run([*load, str(folder / name)])
+    # As on a machine that grants no other users.
+    podwire.run(["env", "PATH=/nowhere", *load, str(folder / "tools.tar"), "alone:1"])
+    without = () if podwire.dns else ("--no-dns",)
+    podwire.podwire("up", str(folder / "cluster.yaml"), "--detach", "--with-parent", *without)
+    try:
+        podwire.env["KUBECONFIG"] = podwire.podwire("kubeconfig").out.strip()
+        apply(podwire, *objects(podwire.name))
+        podwire.kubectl("wait", "--for=condition=Ready", "pod", "--all", "--timeout=60s")
+        yield podwire
+    finally:
+        podwire.podwire("down")
+    wait_for("the end of all processes", lambda: not processes_of(podwire))
+    assert not (folder / podwire.name).exists()
+
+
+def apply(cluster: UserPodwire, *items: dict[str, Any]) -> None:
+    manifest = {"apiVersion": "v1", "kind": "List", "items": [*items]}
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
+
+
+def output(cluster: UserPodwire, name: str) -> str:
+    """What a pod says until it ends."""
+    wait_for(
+        f"the end of {name}",
+        lambda: cluster.get("pod", name)["status"]["phase"] in ("Succeeded", "Failed"),
+    )
+    return cluster.kubectl("logs", name).out
+
+
+def events(cluster: UserPodwire, name: str) -> str:
+    """The messages of the events of a pod."""
+    found = cluster.get("events", "--field-selector", f"involvedObject.name={name}")
+    return "\n".join(each["message"] for each in found["items"])
+
+
+def test_a_loaded_image_replaces_a_built_in_one_with_its_layers_merged(
+    cluster: UserPodwire,
+) -> None:
+    lower = busybox_layer(
+        entry("tmp", kind=tarfile.DIRTYPE, mode=0o1777),
+        *(entry(name, b"old\n") for name in ("srv/kept", "srv/gone", "srv/dir/old")),
+    )
+    names = ("srv/kept", "srv/.wh.kept", "srv/.wh.gone", "srv/.wh.dir", "srv/dir/new", "tmp/a")
+    upper = pack(entry(name, b"new\n") for name in names)
+    made = image((lower, pack(()), upper, pack(())), {})
+    archive = save_docker(cluster.home / "alpine.tar", "alpine:3.19", made)
+    cluster.run([cluster.python, "-m", "podwire", "images", "load", str(archive)])
+    script = "echo /srv/* /srv/dir/*; cat /srv/kept; stat -c %a /tmp"
+    apply(cluster, pod("mine", "docker.io/alpine:3.19", "sh", "-c", script, restartPolicy="Never"))
+    assert output(cluster, "mine") == "/srv/dir /srv/kept /srv/dir/new\nnew\n1777\n"
+
+
+def test_a_pod_has_what_its_manifest_says(cluster: UserPodwire) -> None:
+    script = "id -u; hostname; pwd; echo $NODE; /scripts/greet you; cat /scratch/a; touch /srv/x"
+    said = cluster.kubectl("exec", "shop", "--", "sh", "-c", script, check=False)
+    node = cluster.kubectl("get", "pod", "shop", "-o", "jsonpath={.spec.nodeName}").out
+    assert said.out.splitlines() == ["999", "shop", "/", node, "hello you", "1"]
+    assert "Read-only file system" in said.err
+
+
+def test_it_is_reached_through_its_service(cluster: UserPodwire) -> None:
+    found = json.loads(cluster.kubectl("get", "service", "shop", "-o", "json").out)
+    url = f"http://{found['spec']['clusterIP']}/"
+    assert cluster.kubectl("exec", "client", "--", "wget", "-qO-", url).out == "fresh fish\n"
+    assert cluster.kubectl("exec", "polite", "--", "wget", "-qO-", url).out == "fresh fish\n"
+
+
+def test_a_program_of_this_machine_joins_a_pod(cluster: UserPodwire) -> None:
+    service = cluster.get("service", "shop")["spec"]["clusterIP"]
+    script = f"hostname; id -u; curl -s --max-time 5 http://{service}/; exit 7"
+    done = cluster.join("client", "sh", "-c", script, check=False)
+    assert (done.out, done.code) == (f"client\n{cluster.user or os.getuid()}\nfresh fish\n", 7)
+
+
+def test_exec_has_streams_codes_and_errors(cluster: UserPodwire) -> None:
+    done = cluster.kubectl("exec", "-i", "polite", "--", "sh", "-c", "cat; exit 3",
+                           stdin="in\n", check=False)  # fmt: skip
+    assert (done.out, done.code) == ("in\n", 3)
+    done = cluster.kubectl("exec", "polite", "--", "nothing", check=False)
+    assert done.code == 127
+    assert "nothing: No such file or directory" in done.err
+
+
+def test_exec_has_a_real_terminal(cluster: UserPodwire) -> None:
+    master, slave = pty.openpty()
+    fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", 31, 97, 0, 0))
+    # The size arrives when the program runs already.
+    script = "tty; while [ \"$(stty size 2>&-)\" != '31 97' ]; do sleep 0.1; done; echo resized"
+    words = ["kubectl", "exec", "-it", "polite", "--", "sh", "-c", script]
+    process = subprocess.Popen(words, env=cluster.env, stdin=slave, stdout=slave, stderr=slave)
+    os.close(slave)
+    try:
+        process.wait(timeout=60)
+        said = os.read(master, 4096).decode()
+    finally:
+        process.kill()
+        process.wait()
+        os.close(master)
+    assert said.splitlines()[-2:] == ["/dev/pts/0", "resized"]
+
+
+def test_a_program_is_confined(cluster: UserPodwire) -> None:
+    script = (
+        "cat /proc/self/status /proc/self/limits; "
+        "touch /etc/mine && chown 5:5 /etc/mine && echo changed; "
+        "mount -t tmpfs none /srv || unshare -n true || echo refused; ls /; ps"
+    )
+    said = cluster.kubectl("exec", "polite", "--", "sh", "-c", script).out
+    status = dict(line.split(":\t", 1) for line in said.splitlines() if ":\t" in line)
+    assert (status["CapBnd"], status["NoNewPrivs"], status["Seccomp"]) == (
+        *("00000000a80425fb", "1", "2"),
+    )
+    (limit,) = (line.split()[2] for line in said.splitlines() if line.startswith("Max processes"))
+    assert MAX_PROCESSES < int(limit) < 2 * MAX_PROCESSES
+    assert "\nchanged\nrefused\nbin\ndev\netc\n" in said
+    assert "kubectl" not in said
+    assert str(cluster.home) not in said
+
+
+def test_an_image_has_the_users_that_this_machine_grants(cluster: UserPodwire) -> None:
+    """So entry points that give files away and then change their user run as published."""
+    if not any((cluster.home / ".images").glob("layers-*")):
+        pytest.skip("no subordinate users: see 'podwire doctor'")
+    script = (
+        "stat -c %u:%g /home/web; touch /run/mine; chown web:7 /run/mine; stat -c %u:%g /run/mine; "
+        "start-stop-daemon -S -p /none -c web -x /bin/sh -- "
+        "-c 'id -u; touch /run/no 2>&1; cd /home/web && pwd'"
+    )
+    made = pod("users", "shop:dev", "sh", "-c", script, restartPolicy="Never",
+               securityContext={"runAsUser": 0})  # fmt: skip
+    alone = pod("alone", "alone:1", "sh", "-c", "touch /a; chown 7 /a && stat -c %u /a",
+                restartPolicy="Never")  # fmt: skip
+    apply(cluster, made, alone)
+    assert output(cluster, "users").splitlines() == [
+        *("999:999", "999:7", "999", "touch: /run/no: Permission denied", "/home/web"),
+    ]
+    # With one user the change succeeds, and does nothing.
+    assert output(cluster, "alone") == "0\n"
+    wait_for("a warning", lambda: "cannot switch users" in events(cluster, "alone"))
+    cluster.kubectl("delete", "pod", "users", "alone")
+
+
+def test_files_are_copied(cluster: UserPodwire) -> None:
+    source = cluster.home / "in"
+    source.write_text("some text")
+    cluster.kubectl("cp", str(source), "polite:/srv/there")
+    cluster.kubectl("cp", "polite:/srv/there", str(cluster.home / "out"))
+    assert (cluster.home / "out").read_text() == "some text"
+
+
+def test_a_program_ends_as_it_wants_and_is_started_again(cluster: UserPodwire) -> None:
+    def state() -> dict[str, Any]:
+        found: dict[str, Any] = cluster.get("pod", "polite")["status"]["containerStatuses"][0]
+        return found
+
+    end = "echo farewell > /dev/termination-log; kill 1"
+    cluster.kubectl("exec", "polite", "--", "sh", "-c", end)
+    wait_for("a restart", lambda: state()["restartCount"] == 1 and "running" in state()["state"])
+    ended = state()["lastState"]["terminated"]
+    assert (ended["exitCode"], ended["message"]) == (7, "farewell\n")
+    assert cluster.kubectl("logs", "polite", "--previous").out == "ready\nbye\n"
+
+
+def test_an_image_is_pulled_from_its_registry(cluster: UserPodwire) -> None:
+    with serve_images() as silent:
+        pods = [pod("fish", "fish:1", restartPolicy="Never"), pod("late", f"{silent.host}/{SLOW}")]
+        apply(cluster, *pods)
+        assert output(cluster, "fish") == "trout\n"
+        pulled = 'Successfully pulled image "fish:1"'
+        wait_for("its event", lambda: pulled in events(cluster, "fish"))
+        # A pull that hangs does not keep its pod.
+        wait_for("the pull", lambda: silent.asked)
+        cluster.kubectl("delete", "pod", "late", "fish", "--timeout=10s")
+
+
+def test_an_image_comes_from_the_local_docker(cluster: UserPodwire) -> None:
+    made = pod("built", "built:1", restartPolicy="Never")
+    apply(cluster, made)
+    assert output(cluster, "built") == "built here\n"
+    cluster.kubectl("delete", "pod", "built")
+
+
+def test_security_settings_stop_signal_and_sidecar_hold(cluster: UserPodwire) -> None:
+    """It ends by the image's SIGUSR1, so quickly; a sidecar and attach see the same pod."""
+    script = "trap 'echo usr; exit 0' USR1; id; touch /x; touch /scratch/sub/y && echo wrote; "
+    script += "while :; do sleep 0.1; echo tick; done"
+    mounts = [{"name": "scratch", "mountPath": "/scratch/sub", "subPath": "a/b"}]
+    security = {"runAsUser": 1234, "runAsGroup": 5, "readOnlyRootFilesystem": True}
+    made = pod("strict", "strict:1", "sh", "-c", script, securityContext=security,
+               volumeMounts=mounts, volumes=[{"name": "scratch", "emptyDir": {}}],
+               shareProcessNamespace=True)  # fmt: skip
+    # As OpenShift numbers users, which are more than a machine grants.
+    other = {"securityContext": {"runAsUser": 1_000_650_000}}
+    side = {"name": "side", "image": "tools:1", "command": ["sh", "-c", "sleep 1000"], **other}
+    made["spec"]["initContainers"] = [{**side, "restartPolicy": "Always"}]
+    apply(cluster, made)
+    cluster.kubectl("wait", "--for=condition=Ready", "pod/strict", "--timeout=60s")
+    wait_for("a tick", lambda: "tick" in cluster.kubectl("logs", "strict", "-c", "main").out)
+    said = cluster.kubectl("logs", "strict", "-c", "main").out
+    assert "uid=1234 gid=5" in said
+    assert "Read-only file system" in said
+    assert "\nwrote\n" in said
+    listed = cluster.kubectl("exec", "strict", "-c", "side", "--", "sh", "-c", "id -u; ps").out
+    assert listed.startswith("1000650000\n")
+    assert "/pause" in listed
+    assert "echo tick" in listed
+    words = ["kubectl", "attach", "strict", "-c", "main"]
+    with subprocess.Popen(words, env=cluster.env, stdout=subprocess.PIPE, text=True) as attached:
+        assert attached.stdout is not None
+        assert attached.stdout.readline() == "tick\n"
+        cluster.kubectl("delete", "pod", "strict", "--wait=false")
+        assert attached.stdout.read().endswith("usr\n")
+
+
+def test_a_persistent_volume_outlives_its_pods(cluster: UserPodwire) -> None:
+    size = {"requests": {"storage": "1Mi"}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "kept"},
+             "spec": {"accessModes": ["ReadWriteOnce"], "resources": size}}  # fmt: skip
+    fields = {
+        "volumes": [{"name": "kept", "persistentVolumeClaim": {"claimName": "kept"}}],
+        "volumeMounts": [{"name": "kept", "mountPath": "/data", "subPath": "inner"}],
+        "restartPolicy": "Never",
+    }
+    # Real and built-in programs see the same files, one after the other.
+    for number, name in enumerate(("tools:1", "busybox", "tools:1")):
+        script = f"echo {number} >> /data/said; cat /data/said"
+        made = pod("writer", name, "sh", "-c", script, **fields)
+        apply(cluster, claim, made)
+        assert output(cluster, "writer") == "".join(f"{each}\n" for each in range(number + 1))
+        cluster.kubectl("delete", "pod", "writer")
+
+
+def test_a_program_with_more_memory_than_its_limit_ends(cluster: UserPodwire) -> None:
+    limit = {"limits": {"memory": "20Mi"}}
+    small = pod("small", "tools:1", "sleep", "1000", resources=limit)
+    # It keeps what it has read last.
+    words = ("busybox", "tail", "-c", "40000000", "/dev/zero")
+    large = pod("large", "tools:1", *words, resources=limit, restartPolicy="Never")
+    apply(cluster, small, large)
+    output(cluster, "large")
+    ended = cluster.get("pod", "large")["status"]["containerStatuses"][0]["state"]["terminated"]
+    assert (ended["reason"], ended["exitCode"]) == ("OOMKilled", 137)
+    assert cluster.get("pod", "small")["status"]["phase"] == "Running"
+    cluster.kubectl("delete", "pod", "small", "large")
+
+
+def test_pull_secrets_open_a_registry(cluster: UserPodwire) -> None:
+    with serve_any_registry("me:secret") as registry:
+        registry.push("closed:1", fish())
+        login = ("--docker-username=me", "--docker-password=secret")
+        server = f"--docker-server={registry.host}"
+        cluster.kubectl("create", "secret", "docker-registry", "hub", server, *login)
+        secrets = [{"name": "hub"}, {"name": "lost"}]
+        made = pod("closed", f"{registry.host}/closed:1", restartPolicy="Never",
+                   imagePullSecrets=secrets)  # fmt: skip
+        apply(cluster, made)
+        assert output(cluster, "closed") == "trout\n"
+        text = "Unable to retrieve some image pull secrets (lost)"
+        wait_for("a warning", lambda: text in events(cluster, "closed"))
+        cluster.kubectl("delete", "pod", "closed")
+
+
+def test_a_port_is_forwarded(cluster: UserPodwire) -> None:
+    words = ["kubectl", "port-forward", "pod/shop", ":80"]
+    with subprocess.Popen(words, env=cluster.env, stdout=subprocess.PIPE, text=True) as forwarding:
+        assert forwarding.stdout is not None
+        place = forwarding.stdout.readline().split()[2]
+        try:
+            assert cluster.run(["curl", "-s", f"http://{place}/"]).out == "fresh fish\n"
+        finally:
+            forwarding.terminate()
+
+
+def test_only_allowed_folders_of_the_machine_are_mounted(cluster: UserPodwire) -> None:
+    data = cluster.home / "data"
+    mounts = [{"name": "data", "mountPath": "/data"}]
+    paths = {"inside": data / "new", "link": data / "out", "above": cluster.home}
+    pods = [
+        pod(name, "tools:1", "sh", "-c", "echo hi > /data/said", restartPolicy="Never",
+            volumeMounts=mounts, volumes=[{"name": "data", "hostPath": {"path": str(path)}}])
+        for name, path in paths.items()
+    ]  # fmt: skip
+    apply(cluster, *pods)
+    wait_for("the file", (data / "new" / "said").exists)
+    wait_for("the refusal of a link", lambda: "must not point outside" in events(cluster, "link"))
+    wait_for("the refusal of a folder", lambda: "is not allowed" in events(cluster, "above"))
+    assert not (cluster.home / "said").exists()
+    cluster.kubectl("delete", "pod", *paths)
+
+
+def test_what_cannot_run_says_why_and_leaves_nothing(cluster: UserPodwire) -> None:
+    wrong = pod("wrong", "tools:1", "no-such-program", restartPolicy="Never")
+    never = pod("never", "unknown:1")
+    apply(cluster, wrong, never)
+    text = 'exec: "no-such-program": executable file not found in $PATH'
+    wait_for("the error", lambda: text in events(cluster, "wrong"))
+    wait_for("the other", lambda: "ErrImagePull" in events(cluster, "never"))
+    cluster.kubectl("delete", "pod", "wrong", "never", "polite")
+    # Of shop there are the container and its four volumes, one with the token.
+    found = [*cluster.home.glob(f"{cluster.name}/nodes/*/var/lib/containers/*")]
+    assert len(found) == 5
+    assert len([each for each in found if (each / "upper").is_dir()]) == 1
+
+
+def processes_of(cluster: UserPodwire) -> list[str]:
+    """The real processes of the server's pod."""
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if f"CLUSTER={cluster.name}".encode() in (process / "environ").read_bytes():
+                found.append(process.name)
+    return found
+
+
+def test_a_killed_node_takes_its_containers_along(cluster: UserPodwire) -> None:
+    before = processes_of(cluster)
+    assert before
+    node = cluster.kubectl("get", "pod", "shop", "-o", "jsonpath={.spec.nodeName}").out
+    pid = next(each["pid"] for each in cluster.status()["nodes"] if each["name"] == node)
+    os.kill(pid, signal.SIGKILL)
+    # The supervisor starts the node again, and that its containers.
+    wait_for("new processes", lambda: (now := processes_of(cluster)) and not {*before} & {*now})
+
+
+def test_a_killed_cluster_is_removed_whole(cluster: UserPodwire) -> None:
+    """Nobody unmounts what its containers have mounted."""
+    status = cluster.status()
+    supervisor = status["supervisor"]["pid"]
+    os.kill(supervisor, signal.SIGSTOP)  # it would start the nodes again
+    for pid in (*(node["pid"] for node in status["nodes"]), supervisor):
+        os.kill(pid, signal.SIGKILL)
+    cluster.podwire("down")
+    assert not (cluster.home / cluster.name).exists()

@@ -1,0 +1,161 @@
+"""The plugin of pytest in runs of its own: with the usual frameworks, and when a test fails."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import textwrap
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.net.wire import pcapng
+from tests.support.paths import ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+SCOPE = ("-o", "asyncio_default_fixture_loop_scope=function")
+
+
+def run_pytest(folder: Path, files: Mapping[str, str], *options: str) -> tuple[int, str]:
+    """Run pytest in a folder with these files; returns its exit code and output."""
+    for name, text in files.items():
+        (folder / name).write_text(textwrap.dedent(text))
+    plugins = ("-p", "pytest_asyncio.plugin", "-p", "podwire.pytest_plugin")
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *plugins, "-p", "no:cacheprovider", *SCOPE, *options],
+        cwd=folder,
+        env={
+            **os.environ,
+            "PYTHONPATH": str(ROOT),
+            "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
+            "PODWIRE_HOME": str(folder / "home"),
+        },
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return done.returncode, done.stdout + done.stderr
+
+
+def test_tests_that_share_a_cluster_do_not_see_each_other(tmp_path: Path) -> None:
+    code, out = run_pytest(
+        tmp_path,
+        {
+            "conftest.py": """
+                import pytest
+
+                @pytest.fixture(scope="session")
+                def podwire_settings():
+                    return {"nodes": 2, "dns": False}
+            """,
+            "test_shared.py": """
+                import unittest
+
+                import pytest
+                from podwire.emulator.kube.client.errors import ApiError
+
+                OBJECTS = '''
+                apiVersion: v1
+                kind: Namespace
+                metadata: {name: mine}
+                ---
+                apiVersion: v1
+                kind: ConfigMap
+                metadata: {name: settings, namespace: mine}
+                ---
+                apiVersion: apps/v1
+                kind: Deployment
+                metadata: {name: web}
+                spec:
+                  selector: {matchLabels: {app: web}}
+                  template:
+                    metadata: {labels: {app: web}}
+                    spec: {containers: [{name: web, image: nginx}]}
+                '''
+
+                @pytest.mark.asyncio
+                async def test_one_makes_and_breaks_things(podwire_shared):
+                    await podwire_shared.apply(OBJECTS)
+                    await podwire_shared.wait("deployment/web")
+                    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "node-0"}}
+                    node["metadata"]["labels"] = {"mine": "yes"}
+                    await podwire_shared.apply({**node, "spec": {"unschedulable": True}})
+                    await podwire_shared.cut("node-0", "node-1").__aenter__()
+
+                # pytest-asyncio leaves those alone that do not have its marker.
+                async def test_another_finds_nothing_of_it(podwire_shared):
+                    for name in ("deployment/web", "namespace/mine"):
+                        with pytest.raises(ApiError):
+                            await podwire_shared.get(name)
+                    node = await podwire_shared.get("node/node-0")
+                    assert "mine" not in node["metadata"]["labels"]
+                    assert not node["spec"].get("unschedulable")
+                    assert (await podwire_shared.trace("node-0", "node-1")).delivered
+
+                class Case(unittest.IsolatedAsyncioTestCase):
+                    @pytest.fixture(autouse=True)
+                    def _take(self, podwire_shared):
+                        self.cluster = podwire_shared
+
+                    async def test_it_works_in_unittest(self):
+                        assert (await self.cluster.exec("node-1", "hostname")).stdout == "node-1\\n"
+            """,
+        },
+        "-Werror",
+    )
+    assert code == 0, out
+    assert "3 passed" in out
+
+
+def test_a_failed_tests_report_shows_its_cluster(tmp_path: Path) -> None:
+    code, out = run_pytest(
+        tmp_path,
+        {
+            "test_failing.py": """
+                import pytest
+
+                POD = '''
+                apiVersion: v1
+                kind: Pod
+                metadata: {name: broken}
+                spec: {containers: [{name: main, image: nowhere.example/nothing}]}
+                '''
+                PING = ("ping", "-c1", "172.17.4.1")
+
+                @pytest.mark.podwire(nodes=1, dns=False)
+                @pytest.mark.asyncio
+                async def test_fails(podwire_cluster):
+                    print("cluster", podwire_cluster.name)
+                    await podwire_cluster.apply(POD)
+                    assert not (await podwire_cluster.exec("node-0", *PING)).exit_code
+                    refused = "{.status.containerStatuses[0].state.waiting.message}"
+                    await podwire_cluster.wait("pod/broken", f"jsonpath={refused}")
+                    await podwire_cluster.wait("pod/broken", timeout=0.1)
+
+                def test_passes(podwire_shared):
+                    pass
+            """,
+        },
+        "--podwire-keep",
+        "--podwire-capture=packets",
+    )
+    assert code == 1, out
+    assert "default/broken: Pending; main: " in out
+    assert re.search("ErrImagePull|ImagePullBackOff", out)
+    assert "podwire: recent events" in out
+    (file,) = (tmp_path / "packets").iterdir()
+    assert file.name == "test_failing.py-test_fails-node-0.pcapng"
+    blocks = pcapng.parse_blocks(file.read_bytes())
+    assert any(block.type == pcapng.ENHANCED_PACKET for block in blocks)
+    found = re.search(r"podwire down --name (test-\w+)", out)
+    assert found is not None
+    env = {**os.environ, "PYTHONPATH": str(ROOT), "PODWIRE_HOME": str(tmp_path / "home")}
+    down = (sys.executable, "-m", "podwire", "down", "--name", found[1])
+    ended = subprocess.run(down, env=env, capture_output=True, text=True, check=True)
+    assert ended.stdout == f"cluster '{found[1]}' is down\n"

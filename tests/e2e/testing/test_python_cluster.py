@@ -1,0 +1,360 @@
+"""``podwire.Cluster``: programs of the test's own process as pods, and faults on command."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import sys
+import time
+from asyncio.subprocess import DEVNULL
+from typing import TYPE_CHECKING, Any
+
+import aiohttp
+import pytest
+from aiohttp import web
+
+from podwire import Cluster, SyncCluster
+from podwire.emulator.base.errors import PodwireError, UsageError
+from tests.support.cluster.joined_programs import skip_without_namespaces
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+pytestmark = pytest.mark.e2e
+SETTINGS = """\
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: settings}
+data: {currency: EUR}
+"""
+
+
+@pytest.fixture(scope="module")
+def running() -> Iterator[Cluster]:
+    """One cluster for all tests of this file; each test has its own event loop."""
+    cluster = Cluster(nodes=2).start()
+    yield cluster
+    cluster.stop()
+
+
+def application(**pages: Any) -> web.Application:
+    made = web.Application()
+    for name, page in pages.items():
+        made.router.add_get(f"/{name.removeprefix('index')}", page)
+    return made
+
+
+async def test_a_service_survives_a_broken_link(running: Cluster) -> None:
+    async def prices(request: web.Request) -> web.Response:
+        return web.json_response({"apple": 3, "asked by": request.remote})
+
+    async def shop(request: web.Request) -> web.Response:
+        timeout = aiohttp.ClientTimeout(total=1)
+        async with running.session(pod="shop", timeout=timeout) as http:
+            try:
+                async with http.get("http://prices/") as answer:
+                    return web.json_response(await answer.json())
+            except TimeoutError:
+                return web.Response(status=503)
+
+    async with (
+        running.serve(application(index=prices), name="prices", port=80, node="node-0"),
+        running.serve(application(index=shop), name="shop", port=80, node="node-1"),
+        running.session(pod="client") as http,
+    ):
+        async with http.get("http://shop/") as answer:
+            assert answer.status == 200
+            address = (await running.get("pod/shop"))["status"]["podIP"]
+            assert await answer.json() == {"apple": 3, "asked by": address}
+        url = await running.url("shop")
+        async with aiohttp.ClientSession() as outside, outside.get(url) as answer:
+            assert answer.status == 200, "also from this machine"
+        async with running.cut("shop", "prices"):
+            assert (await http.get("http://shop/")).status == 503
+            trace = await running.trace("shop", "prices:80")
+            assert not trace.delivered
+            assert "default/shop ↔ default/prices is cut" in str(trace)
+            assert (await running.trace("client", "shop:80")).delivered
+        assert (await http.get("http://shop/")).status == 200
+    with pytest.raises(PodwireError, match="not found"):
+        await running.get("service/shop")
+
+
+async def test_any_kind_of_program_can_be_a_pod(running: Cluster) -> None:
+    async def asgi(scope: Any, receive: Any, send: Any) -> None:
+        if scope["type"] == "websocket":
+            await receive()
+            await send({"type": "websocket.accept"})
+            text = (await receive())["text"]
+            await send({"type": "websocket.send", "text": text.upper()})
+            await send({"type": "websocket.close"})
+            return
+        assert scope["type"] == "http", "this one knows no lifespan"
+        body = b""
+        while (message := await receive()).get("more_body") or message["body"]:
+            body += message["body"]
+        headers = [(b"x-path", scope["path"].encode())]
+        await send({"type": "http.response.start", "status": 201, "headers": headers})
+        await send({"type": "http.response.body", "body": b"%d bytes" % len(body)})
+
+    async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await reader.read(65536):
+            writer.write(data)
+            await writer.drain()
+        writer.close()
+
+    async with (
+        running.serve(asgi, name="web", port=80),
+        running.serve(echo, name="echo", port=7),
+        running.session() as http,
+    ):
+        async with http.post("http://web/a b", data=io.BytesIO(bytes(300_000))) as answer:
+            assert (answer.status, answer.headers["x-path"]) == (201, "/a b")
+            assert await answer.text() == "300000 bytes"
+        async with http.ws_connect("http://web/") as socket:
+            await socket.send_str("hello")
+            assert await socket.receive_str() == "HELLO"
+        reader, writer = await running.network("client").open_connection("echo", 7)
+        writer.write(bytes(1_000_000))
+        writer.write_eof()
+        assert await reader.read() == bytes(1_000_000)
+        writer.close()
+        with pytest.raises(ConnectionRefusedError):
+            await running.network("client").open_connection("localhost", 81)
+    with pytest.raises(UsageError, match="expected an aiohttp application, an ASGI"):
+        async with running.serve("web:app", name="web", port=80):  # type: ignore[arg-type]
+            pass
+
+
+SHELL = """\
+apiVersion: v1
+kind: Pod
+metadata: {name: shell}
+spec:
+  terminationGracePeriodSeconds: 0
+  containers:
+  - {name: shell, image: busybox, command: [sh, -c, "echo begun; sleep 1000"]}
+"""
+
+
+async def test_objects_commands_and_packets(running: Cluster) -> None:
+    (settings,) = await running.apply(SETTINGS)
+    assert settings["data"] == {"currency": "EUR"}
+    await running.apply(SHELL)
+    pod = await running.wait("pod/shell")
+    assert pod is not None
+    assert await running.logs("shell") == "begun\n"
+    done = await running.exec("shell", "sh", "-c", "cat; echo no >&2; exit 3", stdin="yes")
+    assert done == (3, "yes", "no\n")
+    assert (await running.exec("node-0", "hostname")).stdout == "node-0\n"
+    address = pod["status"]["podIP"]
+    async with running.capture("shell") as packets:
+        assert (await running.exec("node-0", "ping", "-c1", address)).exit_code == 0
+    echoes = [str(packet) for packet in packets if "ICMP echo" in str(packet)]
+    assert [f"> {address}" in echo for echo in echoes] == [True, False]
+    hook = {"name": "main", "image": "bitnami/kubectl", "args": ["get", "cm/settings", "-oname"]}
+    spec = {"containers": [hook], "restartPolicy": "Never"}
+    await running.apply(
+        {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "h"}, "spec": spec}
+    )
+    await running.wait("pod/h", "jsonpath={.status.phase}=Succeeded")
+    assert await running.logs("h") == "configmap/settings\n"
+    await running.delete("pod/h")
+    await running.delete("pod/shell")
+    assert await running.wait("pod/shell", "delete") is None
+    with pytest.raises(TimeoutError, match=r"pod/shell: not ready within 0.1 s: it does not exist"):
+        await running.wait("pod/shell", timeout=0.1)
+
+
+async def test_a_program_comes_back_with_its_node(running: Cluster) -> None:
+    async def hello(request: web.Request) -> web.Response:
+        return web.Response(text="hello")
+
+    timeout = aiohttp.ClientTimeout(total=1)
+    async with (
+        running.serve(application(index=hello), name="web", port=80, node="node-1"),
+        running.session(node="node-0", timeout=timeout) as http,
+    ):
+        async with running.crash("node-1"):
+            with pytest.raises((TimeoutError, aiohttp.ClientError)):
+                await http.get("http://web/")
+        async with asyncio.timeout(30):
+            while True:
+                with contextlib.suppress(TimeoutError, aiohttp.ClientError):
+                    assert await (await http.get("http://web/")).text() == "hello"
+                    break
+
+
+@pytest.mark.serial
+async def test_servers_and_programs_are_down_or_slow(running: Cluster) -> None:
+    async def hello(request: web.Request) -> web.Response:
+        return web.Response(text="hello")
+
+    async def seconds_of(name: str) -> float:
+        began = time.monotonic()
+        async with http.get(f"http://{name}/") as answer:
+            assert await answer.text() == "hello"
+        return time.monotonic() - began
+
+    timeout, once = aiohttp.ClientTimeout(total=1), {"Connection": "close"}
+    async with (
+        running.serve(application(index=hello), name="web", port=80, node="node-0"),
+        running.session(node="node-1", timeout=timeout, headers=once) as http,
+    ):
+        await seconds_of("web")
+        async with running.hang("dns"):
+            with pytest.raises(TimeoutError):
+                await seconds_of("web")
+        async with running.slow("dns", delay=0.3):
+            assert await seconds_of("web") >= 0.3
+        async with running.crash("kube-proxy"):
+            service = await running.get("service/web")
+            spec = {"selector": service["spec"]["selector"], "ports": [{"port": 81}]}
+            metadata = {"name": "new"}
+            await running.apply(
+                {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+            )
+            trace = await running.trace("client", "new:81")
+            assert not trace.delivered
+            assert "node-1/kube-proxy is down (podwire heal)" in str(trace)
+            await seconds_of("web")  # the rules stay
+        await running.delete("service/new")
+        async with running.crash("controlplane"):
+            await seconds_of("web")  # packets do not need it
+            with pytest.raises(PodwireError, match="controlplane has crashed"):
+                await running.trace("client", "web:80")
+        async with running.slow("etcd", delay=0.2):
+            await running.apply(SETTINGS.replace("EUR", "USD"))
+            trace = await running.trace("client", "web:80")
+            assert "etcd is slow: it pauses for 0.2 s at a time" in str(trace)
+        async with running.slow("node-1", delay=0.2):
+            await running.exec("node-1", "hostname")
+    await running.delete("configmap/settings")
+    assert "slow" not in str(await running.trace("node-0", "node-1"))
+
+
+async def test_clients_of_others_come_connected(running: Cluster) -> None:
+    # Here, for it takes half a second of every process that collects the tests.
+    from kubernetes_asyncio.client import CoreV1Api
+
+    api = await running.kr8s()
+    assert {node.name async for node in api.get("nodes")} == {"node-0", "node-1"}
+
+    async def hello(request: web.Request) -> web.Response:
+        return web.Response(text="hello")
+
+    async with running.serve(application(index=hello), name="web", port=80):
+        (pod,) = [each async for each in api.get("pods", "web")]
+        async with pod.portforward(80, local_port=None) as port, aiohttp.ClientSession() as http:
+            assert await (await http.get(f"http://localhost:{port}/")).text() == "hello"
+    async with await running.api_client() as official:
+        nodes = await CoreV1Api(official).list_node()
+        assert {node.metadata.name for node in nodes.items} == {"node-0", "node-1"}
+
+
+async def test_a_program_of_this_machine_is_a_pod(running: Cluster, tmp_path: Path) -> None:
+    skip_without_namespaces()
+    (tmp_path / "hello").write_text("from a file")
+    server = [sys.executable, "-m", "http.server", "8080"]
+    options = {"cwd": tmp_path, "stdout": DEVNULL, "stderr": DEVNULL}
+    async with (
+        running.run(server, name="files", port=8080, node="node-1", **options) as process,
+        running.session(pod="client", node="node-0") as http,
+        http.get("http://files:8080/hello") as answer,
+    ):
+        assert await answer.text() == "from a file"
+    assert process.returncode is not None
+    with pytest.raises(PodwireError, match="exited with code 3 before it listened on port 80"):
+        async with running.run(["sh", "-c", "exit 3"], name="files", port=80):
+            pass
+    with pytest.raises(PodwireError, match="not found"):
+        await running.get("pod/files")
+
+
+async def test_mistakes_are_told(running: Cluster) -> None:
+    for attempt, said in (
+        (running.wait("web"), "expected KIND/NAME, such as deployment/web"),
+        (running.wait("pod/web", "happy"), "cannot wait for 'happy'"),
+        (running.apply("nowhere.yaml"), "nowhere.yaml"),
+        (running.get("cats/tom"), 'resource type "cats"'),
+        (running.wait("pod/web", "served"), "cannot wait for 'served'"),
+        (running.trace("nobody", "web"), "'nobody' is neither a node nor a pod"),
+    ):
+        with pytest.raises(PodwireError, match=said):
+            await attempt
+    for block, error, said in (
+        (running.cut("node-7"), UsageError, "unknown name 'node-7'"),
+        (running.session(pod="lost", node="node-7"), PodwireError, 'nodes "node-7" not found'),
+        (running.schedule([{"cut": "node-7"}]), UsageError, "unknown name 'node-7'"),
+    ):
+        with pytest.raises(error, match=said):
+            async with block:
+                await asyncio.sleep(1)
+    with pytest.raises(TypeError, match=r"use 'async with cluster.cut\(…\):'"):
+        await running.cut("node-0")  # type: ignore[misc]
+    with pytest.raises(LookupError) as failed:
+        async with running.cut("node-0", one_way=True):
+            raise LookupError("the test fails")
+    note = "(active fault: cut('node-0', one_way=True))"
+    assert failed.value.__notes__ == [note]
+    with pytest.warns(RuntimeWarning, match=r"cluster.cut\(…\) had no effect"):
+        running.cut("node-0")
+    with pytest.raises(UsageError, match="loss must be between 0 and 100 percent, got 200"):
+        running.impair("node-0", loss=200)
+    wrong = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bad"}, "spec": {}}
+    with pytest.raises(PodwireError) as refused:
+        await running.apply(wrong)
+    assert refused.value.__notes__ == ["(in Pod/bad)"]
+    container = {"name": "main", "image": "nowhere.example/nothing"}
+    await running.apply({**wrong, "spec": {"containers": [container]}})
+    await running.wait("pod/bad", "jsonpath={.status.containerStatuses[0].state.waiting.message}")
+    with pytest.raises(TimeoutError, match=r"Pending; main: .*kubectl describe pod bad"):
+        await running.wait("pod/bad", timeout=1)
+    with pytest.raises(PodwireError, match="already exists") as taken:
+        async with running.serve(application(), name="bad", port=80):
+            pass
+    assert "await cluster.delete('pods/bad')" in taken.value.__notes__[0]
+    for attempt in (running.exec("bat", "true"), running.logs("bat"), running.get("pod/bat")):
+        with pytest.raises(PodwireError, match='pods "bat" not found') as unknown:
+            await attempt
+        assert "(available in namespace 'default': bad;" in unknown.value.__notes__[0]
+    await running.delete("pod/bad")
+    labels = {"app": "bad"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "bad"}}
+    with pytest.raises(PodwireError, match=r'unknown field "spec\.replcas"'):
+        await running.apply({**deployment, "spec": {**spec, "replcas": 2}})
+    await running.apply({**deployment, "spec": spec})
+    with pytest.raises(TimeoutError, match=r"0 of 1 are ready.*; pod/bad-.*: Pending"):
+        await running.wait("deployment/bad", timeout=1)
+    await running.delete("deployment/bad")
+    with (
+        pytest.raises(TypeError, match=r"or 'with podwire.SyncCluster"),
+        Cluster(),  # type: ignore[attr-defined]
+    ):
+        pass
+    with pytest.raises(UsageError, match="use 'async with Cluster"):
+        await Cluster().apply(SETTINGS)
+    with pytest.raises(UsageError, match="kitten"):
+        async with Cluster(network="kitten"):
+            pass
+
+
+def test_plain_code_has_the_same_cluster(running: Cluster) -> None:
+    async def hello(request: web.Request) -> web.Response:
+        return web.json_response({"hello": request.remote})
+
+    with pytest.raises(UsageError, match="inside 'with SyncCluster"):
+        SyncCluster(cluster=running).apply(SETTINGS)
+    with SyncCluster(cluster=running) as cluster:
+        assert cluster.nodes == ("node-0", "node-1")
+        with cluster.serve(application(index=hello), name="web", port=80):
+            answer = cluster.request("http://web/", pod="client")
+            assert (answer.status, [*answer.json()]) == (200, ["hello"])
+            with cluster.cut("web"):
+                assert not cluster.trace("node-0", "web:80").delivered
+        with pytest.raises(PodwireError, match="not found"):
+            cluster.get("pod/web")

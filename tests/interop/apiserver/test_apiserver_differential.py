@@ -1,0 +1,332 @@
+"""The API server and the real kube-apiserver give the same verdicts, defaults and discovery."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import yaml
+from hypothesis import HealthCheck, Phase, given, seed, settings
+
+from tests.support.apiserver.api_comparison import COLLECTIONS, Servers, differences
+from tests.support.apiserver.api_servers import api_server
+from tests.support.apiserver.network_objects import NAME, OBJECTS
+from tests.support.apiserver.real_apiserver import START_S, Client, real_api_server, why_missing
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(why_missing()), reason=why_missing())]
+
+EXAMPLES = 40
+# By kind: the specs of edge cases, as YAML.  Endpoints and EndpointSlices have no spec.
+EDGE_CASES = {
+    "Service": [
+        "{type: LoadBalancer, ports: [{port: 80}], loadBalancerSourceRanges: [10.0.0.1]}",
+        "{type: LoadBalancer, ports: [{port: 80}], loadBalancerSourceRanges: [' 10.0.0.1/8']}",
+        "{type: LoadBalancer, ports: [{port: 80}], externalTrafficPolicy: Local}",
+        "{type: LoadBalancer, ports: [{port: 80, nodePort: 30001}], "
+        "allocateLoadBalancerNodePorts: false}",
+        "{type: NodePort, ports: [{port: 80, nodePort: 80}]}",
+        "{type: NodePort, ports: [{name: a, port: 80}, {name: b, port: 80}]}",
+        "{type: NodePort, ports: [{name: a, port: 1, nodePort: 30001}, "
+        "{name: b, port: 2, nodePort: 30001, protocol: UDP}]}",
+        "{type: ExternalName, externalName: a.b., ports: [], internalTrafficPolicy: Local}",
+        "{type: ExternalName, externalName: a.b, ipFamilies: [IPv4]}",
+        "{clusterIP: None}",
+        "{clusterIP: None, ipFamilies: [IPv6], ipFamilyPolicy: SingleStack}",
+        "{clusterIP: None, selector: {a: b}, ports: [{port: 80, targetPort: 70000}]}",
+        "{clusterIPs: [10.96.0.50], ports: [{port: 80}]}",
+        "{clusterIP: 10.96.0.1, ports: [{port: 80}]}",
+        "{clusterIP: 10.096.0.52, ports: [{port: 80}], externalIPs: ['::ffff:1.2.3.4']}",
+        "{ports: [{port: 80, name: ''}], selector: {}, externalIPs: [], loadBalancerIP: ''}",
+        "{ports: [{port: 80}], trafficDistribution: PreferSameNode}",
+    ],
+    "EndpointSlice": [
+        "{addressType: IPv4, endpoints: [], ports: []}",
+        "{addressType: IPv4, endpoints: [{addresses: ['2001:db8::1']}]}",
+        "{addressType: IPv6, endpoints: [{addresses: [10.1.2.3, '2001:DB8::1']}]}",
+        "{addressType: FQDN, endpoints: [{addresses: [web, a.b., '']}]}",
+        "{addressType: IPv4, ports: [{port: 70000}]}",
+        "{addressType: IPv4, endpoints: [{addresses: [10.1.2.3], hints: {forNodes: [{name: a}]}}]}",
+        f"{{addressType: IPv4, endpoints: {[{'addresses': ['10.1.2.3']}] * 1001}}}",
+        f"{{addressType: IPv4, endpoints: [{{addresses: {['10.1.2.3'] * 101}}}]}}",
+        "{addressType: IPv4, endpoints: [{addresses: [10.1.2.3], "
+        f"hints: {{forZones: {[{'name': each} for each in 'abcdefghi']}}}}}]}}",
+    ],
+    "Endpoints": [
+        "{subsets: []}",
+        "{subsets: [{}, {addresses: [], ports: [{port: 1}]}]}",
+        *(
+            f"{{subsets: [{{{key}: [{address}]}}]}}"
+            for key in ("addresses", "notReadyAddresses")
+            for address in (
+                "{ip: 1.1.1.1, hostname: A}",
+                "{ip: 1.1.1.1, hostname: a.b, nodeName: a.b}",
+                "{ip: 1.1.1.1, nodeName: A_}",
+                "{ip: 1.1.1.1, nodeName: ''}",
+                "{ip: 1.1.1.1, hostname: '', targetRef: {kind: Pod, name: A_, uid: ''}}",
+                "{ip: 010.001.2.3}, {ip: '::ffff:1.2.3.4'}, {ip: '2001:DB8::1'}",
+                "{ip: 2.2.2.2}, {ip: 1.1.1.1}, {ip: 2.2.2.2}",
+                "{ip: junk, hostname: A}, {}",
+                "{ip: 0.0.0.0}, {ip: 127.0.0.1}, {ip: 169.254.0.1}, {ip: 224.0.0.1}",
+            )
+        ),
+        *(
+            f"{{subsets: [{{addresses: [{{ip: 1.1.1.1}}], notReadyAddresses: [], ports: {each}}}]}}"
+            for each in (
+                "[]",
+                "[{port: 1, name: '', protocol: '', appProtocol: a.b/c}]",
+                "[{port: 1, appProtocol: a b}]",
+                "[{port: 1, appProtocol: ''}]",
+                "[{port: 1, name: a}, {port: 1, name: a}]",
+                "[{port: 0}, {port: 70000, name: A_, protocol: tcp}]",
+            )
+        ),
+    ],
+    "NetworkPolicy": [
+        "{}",
+        "{podSelector: {matchLabels: {}}, ingress: [], egress: []}",
+        "{ingress: [{from: [], ports: []}], egress: [{}]}",
+        "{podSelector: {matchExpressions: [{key: a, operator: In, values: [a b]}]}}",
+        "{egress: [{to: [{ipBlock: {cidr: 010.0.0.0/8, except: ['::ffff:10.1.0.0/112']}}]}]}",
+        "{egress: [{to: [{ipBlock: {cidr: '::/0', except: [10.0.0.0/8]}}]}]}",
+    ],
+    "ServiceCIDR": ["{cidrs: ['2001:DB8::/32', '2001:db8::/32']}", "{cidrs: [10.0.0.1/8]}"],
+    "Ingress": [
+        "{rules: [{host: 01.2.3.4}]}",
+        "{rules: [], tls: [], defaultBackend: {resource: {kind: Bucket, name: a}}}",
+        "{rules: [{host: ''}], tls: [{hosts: [], secretName: ''}]}",
+    ],
+    "Pod": [
+        "{dnsConfig: {searches: [., _a.b, a_b.c], nameservers: []}, hostNetwork: false}",
+        "{dnsConfig: {searches: [a_, _, __a, a._]}}",
+        "{dnsPolicy: None, dnsConfig: {searches: ['-']}}",
+        "{hostAliases: [{ip: 'fe80::1%eth0', hostnames: [a, B]}]}",
+        "{hostIPC: true, securityContext: {sysctls: [{name: kernel.sem, value: '1'}]}}",
+        "{hostNetwork: true, hostUsers: false}",
+        "{hostNetwork: true, initContainers: [{name: i, image: a, "
+        "ports: [{containerPort: 1, hostPort: 2}]}]}",
+        "{initContainers: [{name: i, image: a}, {name: j, image: a, "
+        "ports: [{containerPort: 1, hostPort: 2}, {containerPort: 3, hostPort: 2}]}]}",
+    ],
+}
+# What a probe or a lifecycle hook does.
+HANDLERS = [
+    *(
+        f"{{httpGet: {{port: 80, httpHeaders: [{header}]}}}}"
+        for header in (
+            "{name: a b, value: c}",
+            "{name: a_b, value: c}",
+            '{name: "a\\n", value: c}',
+            "{value: c}",
+            "{name: X-1}",
+            "{name: Host, value: a b}",
+            "",
+        )
+    ),
+    "{httpGet: {port: http, host: a b, path: no slash, scheme: HTTPS}}",
+    "{httpGet: {port: 80, host: '', path: '', scheme: ''}}",
+    "{httpGet: {port: '80', scheme: http}}",
+    "{httpGet: {}}",
+    "{httpGet: {port: 80}, tcpSocket: {port: 0}}",
+    "{tcpSocket: {port: a, host: ''}}",
+    "{tcpSocket: {port: 70000}}",
+    "{tcpSocket: {port: ''}}",
+    "{grpc: {port: 80, service: a b}}",
+    "{grpc: {port: 0}}",
+    "{sleep: {seconds: 1}}",
+    "{}",
+]
+_BALANCED = (
+    "{type: LoadBalancer, externalTrafficPolicy: Local, healthCheckNodePort: 30002, "
+    "clusterIP: 10.96.0.50, ports: [{name: a, port: 80, nodePort: 30001}]}"
+)
+# A kind and the spec of a stored object; specs that replace it, and that are merged into it.
+UPDATES = [
+    ("Service", _BALANCED, [
+        "{type: LoadBalancer, externalTrafficPolicy: Local, ports: [{name: a, port: 81}]}",
+        "{type: NodePort, ports: [{name: b, port: 80}]}",
+        "{type: ClusterIP}",
+        "{externalTrafficPolicy: Cluster}",
+        "{healthCheckNodePort: 30003}",
+        "{clusterIP: 10.96.0.51}",
+        "{type: ExternalName, externalName: a.b}",
+        "{allocateLoadBalancerNodePorts: false, ports: [{name: a, port: 80}]}",
+    ]),
+    ("Service", "{clusterIP: None}", [
+        "{ipFamilyPolicy: SingleStack}", "{ipFamilies: [IPv4]}", "{selector: {a: b}}",
+    ]),
+    ("Service", "{type: ExternalName, externalName: a}", ["{type: NodePort, ports: [{port: 1}]}"]),
+    ("EndpointSlice", "{addressType: IPv4}", ["{addressType: IPv6}", "{ports: []}"]),
+    ("NetworkPolicy", "{}", ["{podSelector: {}}", "{egress: [{}]}"]),
+    ("Ingress", "{rules: [{host: a}]}", ["{rules: [{host: b}]}", "{rules: []}"]),
+    ("Pod", "{hostname: a}", [
+        "{hostname: b}",
+        "{hostname: a, hostAliases: []}", "{initContainers: [{name: i, image: a}]}",
+    ]),
+    ("ServiceCIDR", "{cidrs: [10.0.0.0/24]}", [
+        "{cidrs: [10.0.1.0/24]}", "{cidrs: [10.0.0.0/24, 'fd00::/64']}",
+    ]),
+]  # fmt: skip
+# What only the real server has, in the groups that both serve.
+NOT_SERVED = {"v1 pods/resize", "storage.k8s.io/v1 volumeattributesclasses"}
+# What later releases of Kubernetes have.
+AHEAD = {
+    "admissionregistration.k8s.io/v1 mutatingadmissionpolicies",
+    "admissionregistration.k8s.io/v1 mutatingadmissionpolicybindings",
+}
+
+
+@contextlib.contextmanager
+def our_api_server(directory: Path) -> Iterator[Client]:
+    """In a thread, as Hypothesis runs synchronous tests."""
+    started: Future[Client] = Future()
+    done = threading.Event()
+
+    async def serve() -> None:
+        async with api_server(directory) as server:
+            started.set_result(Client(server.port, server.pki.ca))
+            await asyncio.to_thread(done.wait)
+
+    thread = threading.Thread(target=lambda: asyncio.run(serve()))
+    thread.start()
+    try:
+        with contextlib.closing(started.result(START_S)) as client:
+            yield client
+    finally:
+        done.set()
+        thread.join()
+
+
+@pytest.fixture(scope="module")
+def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
+    with (
+        real_api_server(tmp_path_factory.mktemp("real")) as real,
+        our_api_server(tmp_path_factory.mktemp("ours")) as ours,
+    ):
+        both = Servers(ours, real)
+        both.prepare()
+        yield both
+
+
+def manifest(kind: str, text: str) -> dict[str, Any]:
+    fields = yaml.safe_load(text)
+    if kind == "Pod":
+        fields["containers"] = [{"name": "a", "image": "a:1"}]
+    return {
+        "metadata": {"name": NAME},
+        **(fields if kind.startswith("Endpoint") else {"spec": fields}),
+    }
+
+
+@pytest.mark.parametrize("kind", OBJECTS)
+def test_generated_objects(servers: Servers, kind: str) -> None:
+    @seed(1)
+    @settings(
+        max_examples=EXAMPLES,
+        phases=[Phase.generate],
+        deadline=None,
+        suppress_health_check=list(HealthCheck),
+    )
+    @given(OBJECTS[kind])
+    def compare(obj: dict[str, Any]) -> None:
+        assert servers.create(kind, obj) == []
+
+    compare()
+
+
+@pytest.mark.parametrize("kind", EDGE_CASES)
+def test_edge_cases(servers: Servers, kind: str) -> None:
+    found = {text[:200]: servers.create(kind, manifest(kind, text)) for text in EDGE_CASES[kind]}
+    assert {text: each for text, each in found.items() if each} == {}
+
+
+@pytest.mark.parametrize(
+    "place", ["livenessProbe", "readinessProbe", "startupProbe", "postStart", "preStop"]
+)
+def test_probes_and_hooks(servers: Servers, place: str) -> None:
+    found = {}
+    for text in HANDLERS:
+        pod, field = manifest("Pod", "{}"), {place: yaml.safe_load(text)}
+        pod["spec"]["containers"][0] |= field if place.endswith("Probe") else {"lifecycle": field}
+        found[text] = servers.create("Pod", pod)
+    assert {text: each for text, each in found.items() if each} == {}
+
+
+@pytest.mark.parametrize(("kind", "old", "changes"), UPDATES, ids=[each[0] for each in UPDATES])
+def test_updates(servers: Servers, kind: str, old: str, changes: list[str]) -> None:
+    sent = [(method, manifest(kind, text)) for text in changes for method in ("PUT", "PATCH")]
+    assert servers.update(kind, manifest(kind, old), sent) == []
+
+
+def test_a_write_rejects_what_a_dry_run_only_warns_about(servers: Servers) -> None:
+    for text in ("{type: NodePort, ports: [{port: 1, nodePort: 80}]}", "{clusterIP: 10.96.0.1}"):
+        service = manifest("Service", text)
+        service["spec"].setdefault("ports", [{"port": 1}])
+        assert [each.send("POST", COLLECTIONS["Service"], service).status for each in servers] == [
+            422,
+            422,
+        ]
+        dry = servers.ours.send("POST", f"{COLLECTIONS['Service']}?dryRun=All", service)
+        assert "without a dry run this request fails" in dry.warnings[0]
+
+
+def test_version(servers: Servers) -> None:
+    ours, real = (each.send("GET", "/version").body for each in servers)
+    assert ours.keys() == real.keys()
+    numbers = [key for key in real if key.lower().endswith(("major", "minor"))]
+    assert [ours[key] for key in numbers] == [real[key] for key in numbers]
+
+
+def test_the_default_range_and_its_first_address(servers: Servers) -> None:
+    def essence(obj: dict[str, Any]) -> list[Any]:
+        conditions = obj.get("status", {}).get("conditions", ())
+        timeless = [{**each, "lastTransitionTime": ""} for each in conditions]
+        return [obj["metadata"].get("labels"), obj["spec"], timeless]
+
+    for path in (
+        f"{COLLECTIONS['ServiceCIDR']}/kubernetes",
+        f"{COLLECTIONS['IPAddress']}/10.96.0.1",
+    ):
+        ours, real = (essence(each.send("GET", path).body) for each in servers)
+        assert ours == real
+
+
+def test_discovery(servers: Servers) -> None:
+    ours, real = (
+        [
+            "v1",
+            *(
+                v["groupVersion"]
+                for g in each.send("GET", "/apis").body["groups"]
+                for v in g["versions"]
+            ),
+        ]
+        for each in servers
+    )
+    shared = [each for each in ours if each in real]
+    assert shared == [each for each in real if each != "resource.k8s.io/v1"]
+
+    def resources(client: Client) -> dict[str, Any]:
+        return {
+            f"{version} {each['name']}": {
+                **each,
+                "storageVersionHash": "storageVersionHash" in each,
+            }
+            for version in shared
+            for each in client.send("GET", f"/api{'s' * ('/' in version)}/{version}").body[
+                "resources"
+            ]
+        }
+
+    here, there = map(resources, servers)
+    assert there.keys() - here.keys() == NOT_SERVED
+    assert here.keys() - there.keys() == AHEAD
+    both = here.keys() & there.keys()
+    assert [each for key in both for each in differences(here[key], there[key], key)] == []

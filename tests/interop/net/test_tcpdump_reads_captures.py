@@ -1,0 +1,190 @@
+"""tcpdump reads what is captured, and says the same as our own one-line printer."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+
+import dns.message
+import dns.rrset
+import pytest
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire import pcapng
+from podwire.emulator.net.wire.describe import describe_frame
+from podwire.emulator.userland.shell.commands.net.packet_filter import Seen, parse_filter
+from podwire.emulator.userland.shell.commands.net.packet_text import LinePrinter
+from tests.support.net.joined_kernels import Segment
+from tests.support.networks.calico_kernels import CalicoSegment
+
+
+def tcpdump(data: bytes, *options: str, numbers: str = "-S") -> list[str]:
+    """What tcpdump prints of a capture file, with whole sequence numbers."""
+    if shutil.which("tcpdump") is None:
+        pytest.skip("tcpdump is not installed")
+    result = subprocess.run(
+        ["tcpdump", "-n", "-t", numbers, "-r", "-", *options],
+        input=data,
+        capture_output=True,
+        timeout=60,
+        check=True,
+    )
+    return result.stdout.decode().splitlines()
+
+
+class Recorder:
+    """A capture as a file, and as our own lines."""
+
+    def __init__(self, net: Segment, number: int, ns, dev: str) -> None:
+        self.data = bytearray(pcapng.section_header() + pcapng.interface(dev))
+        self.lines: list[str] = []
+        self.frames: list[bytes] = []
+        net.kernels[number].capture(ns, dev, self._sink)
+
+    def _sink(self, at: float, frame: bytes, outbound: bool) -> None:
+        self.data += pcapng.packet(0, at, frame, outbound=outbound)
+        self.lines.append(describe_frame(frame))
+        self.frames.append(bytes(frame))
+
+
+def test_a_pods_day_in_the_words_of_tcpdump() -> None:
+    net = Segment()
+    a, b = net.pod(0, 2), net.pod(1, 2)
+    record = Recorder(net, 0, a, "eth0")
+    net.ping(a, "10.2.2.2")
+    net.ping(a, "10.2.2.2", ttl=1)
+    net.ping(a, "8.8.8.8")
+    sock = a.sockets.udp_bind(0, 0, Endpoint(parse_ip("10.2.2.2"), 9999))
+    sock.send(b"closed")
+    listener = b.sockets.tcp_listen(0, 5001)
+    connection = a.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 5001))
+    net.settle()
+    accepted = listener.accept()
+    connection.send(b"hello" * 3000)
+    net.advance(0.1)
+    accepted.read()
+    net.advance(1)
+    connection.close(now=net.now)
+    net.settle()
+    a.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 5002))
+    net.advance(1)
+    theirs = tcpdump(bytes(record.data))
+    # A super-segment inside the host has no checksum yet; tcpdump does not look without -v.
+    assert record.lines == theirs
+    assert len(theirs) > 20
+
+
+FILTERS = (
+    "",
+    "tcp",
+    "icmp or arp",
+    "not tcp",
+    "port 80",
+    "port 80 or 53",
+    "tcp dst port 80",
+    "src port 80 and tcp",
+    "udp port domain",
+    "host 10.2.2.2",
+    "src host 10.2.2.2",
+    "dst 10.2.2.2 and not icmp",
+    "net 10.2.2.0/24",
+    "src net 10.2.1",
+    "portrange 50-90",
+    "(icmp or udp) and dst host 10.2.2.2",
+    "not (port 80 or port 53) and ip",
+    "tcp[tcpflags] & tcp-syn != 0",
+    "tcp[tcpflags] == tcp-syn",
+    "tcp[tcpflags] & (tcp-fin|tcp-rst) != 0",
+    "icmp && host 10.2.2.2 || tcp port 80",
+)
+
+
+def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
+    net = Segment()
+    a, b = net.pod(0, 2), net.pod(1, 2)
+    record = Recorder(net, 0, a, "eth0")
+    net.ping(a, "10.2.2.2")
+    names = b.sockets.udp_bind(0, 53)
+    client = a.sockets.udp_bind(0, 0, Endpoint(parse_ip("10.2.2.2"), 53))
+    query = dns.message.make_query("web.default.svc.cluster.local", "A")
+    answer = dns.message.make_response(query)
+    answer.answer.append(
+        dns.rrset.from_text(str(query.question[0].name), 30, "IN", "A", "10.3.0.9")
+    )
+    client.send(query.to_wire())
+    net.settle()
+    datagram = names.receive()
+    names.send(answer.to_wire(), datagram.source)
+    net.settle()
+    listener = b.sockets.tcp_listen(0, 80)
+    connection = a.sockets.tcp_connect(Endpoint(parse_ip("10.2.2.2"), 80))
+    net.settle()
+    accepted = listener.accept()
+    connection.send(b"GET / HTTP/1.1\r\n\r\n")
+    net.settle()
+    accepted.read()
+    accepted.send(b"HTTP/1.1 200 OK\r\n\r\n")
+    net.settle()
+    connection.close(now=net.now)
+    net.settle()
+    for expression in FILTERS:
+        test, printer = parse_filter(expression.split()), LinePrinter()
+        ours = [
+            printer.line(frame, ethernet=True)
+            for frame in record.frames
+            if test(Seen.of(int.from_bytes(frame[12:14]), frame[14:]))
+        ]
+        assert ours == tcpdump(bytes(record.data), *expression.split(), numbers="-n"), expression
+        assert ours, expression
+
+
+@pytest.mark.parametrize(
+    "text", ["port", "(tcp", "tcp and", "port nope", "host 1.2.3", "tcp udp x"]
+)
+def test_filters_that_say_nothing_are_refused(text: str) -> None:
+    with pytest.raises(UsageError):
+        parse_filter(text.split())
+
+
+def test_the_nic_shows_vxlan() -> None:
+    net = Segment()
+    a = net.pod(0, 2)
+    net.pod(1, 2)
+    net.ping(a, "10.2.2.2")
+    record = Recorder(net, 0, net.kernels[0].root, "eth0")
+    net.ping(a, "10.2.2.2")
+    theirs = tcpdump(bytes(record.data), "-T", "vxlan")
+    ours = [line.replace(": IP 10.", "\nIP 10.") for line in record.lines]
+    assert "\n".join(ours).splitlines() == theirs
+    assert theirs[0].endswith(": VXLAN, flags [I] (0x08), vni 1")
+
+
+def test_ip_in_ip_is_what_tcpdump_takes_it_for() -> None:
+    net = CalicoSegment()
+    a, b = net.pod(0, 2), net.pod(1, 3)
+    wire, tunnel = Recorder(net, 0, "root", "eth0"), Recorder(net, 0, "root", "tunl0")
+    net.ping(a, "192.168.0.67", size=8)
+    lines = [line for line in tcpdump(bytes(wire.data), "-v") if not line.startswith("ARP")]
+    text = " ".join(line.strip() for line in lines)
+    assert "proto IPIP (4), length 56) 172.17.4.201 > 172.17.4.202: IP (tos 0x0, ttl 63" in text
+    assert "192.168.0.2 > 192.168.0.67: ICMP echo request" in text
+    assert "172.17.4.202 > 172.17.4.201: IP (tos 0x0, ttl 63" in text
+    assert "bad cksum" not in text
+    # The device itself has no Ethernet: bare packets.
+    assert tunnel.lines
+
+    # A stream through it: super-segments are cut at the NIC, each piece wrapped for itself.
+    stream = Recorder(net, 0, "root", "eth0")
+    listener = b.sockets.tcp_listen(0, 5001)
+    connection = a.sockets.tcp_connect(Endpoint(parse_ip("192.168.0.67"), 5001))
+    net.settle()
+    accepted = listener.accept()
+    connection.send(b"z" * 60000)
+    net.advance(2)
+    assert accepted.read() == b"z" * 60000
+    seen = " ".join(line.strip() for line in tcpdump(bytes(stream.data), "-v"))
+    assert "proto IPIP (4), length 1500)" in seen
+    assert "incorrect" not in seen
+    assert "bad cksum" not in seen

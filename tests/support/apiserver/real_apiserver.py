@@ -1,0 +1,107 @@
+"""The real kube-apiserver as a process on loopback, with a real etcd."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import ssl
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from tests.support.apiserver.api_servers import TOKEN, free_port, make_pki
+from tests.support.client_versions import CACHE
+from tests.support.etcd.real_etcd import RealEtcd
+from tests.support.harness import wait_for
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+BINARY: Final = CACHE / "podwire-test-peers/kubernetes-server/bin/kube-apiserver"
+ETCD: Final = os.environ.get("PODWIRE_TEST_ETCD", "")
+START_S: Final = 180
+
+
+def why_missing() -> str:
+    """The reason to skip a test, or ""."""
+    if not BINARY.exists():
+        return f"needs {BINARY}, from conda-forge's kubernetes-server"
+    return "" if ETCD and Path(ETCD).exists() else "needs a real etcd in PODWIRE_TEST_ETCD"
+
+
+class Response(NamedTuple):
+    """What an API server has answered."""
+
+    status: int
+    body: Any
+    warnings: tuple[str, ...]
+
+
+class Client:
+    """One connection to an API server on loopback."""
+
+    def __init__(self, port: int, ca: str) -> None:
+        self.port, self.ca = port, ca
+        context = ssl.create_default_context(cafile=ca)
+        self._connection = http.client.HTTPSConnection(
+            "127.0.0.1", port, timeout=60, context=context
+        )
+
+    def send(self, method: str, path: str, body: Any = None) -> Response:
+        """One request; a PATCH is a JSON merge patch."""
+        media = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": media}
+        self._connection.request(method, path, None if body is None else json.dumps(body), headers)
+        response = self._connection.getresponse()
+        data = response.read()
+        is_json = response.headers.get_content_type() == "application/json"
+        warnings = tuple(response.headers.get_all("Warning") or ())
+        return Response(response.status, json.loads(data) if is_json else data, warnings)
+
+    def close(self) -> None:
+        self._connection.close()
+
+
+@contextlib.contextmanager
+def real_api_server(directory: Path) -> Iterator[Client]:
+    """Run kube-apiserver with its defaults and the Service range of ``api_server``."""
+    pki, port, etcd = make_pki(directory), free_port(), RealEtcd(ETCD, directory)
+    tokens, log = directory / "tokens.csv", directory / "kube-apiserver.log"
+    tokens.write_text(f"{TOKEN},tester,1,system:masters\n")
+    options = {
+        "bind-address": "127.0.0.1",
+        "advertise-address": "127.0.0.1",
+        "endpoint-reconciler-type": "none",
+        "secure-port": port,
+        "etcd-servers": etcd.endpoint,
+        "tls-cert-file": pki.cert,
+        "tls-private-key-file": pki.key,
+        "token-auth-file": tokens,
+        "service-account-issuer": "podwire-test",
+        "service-account-key-file": pki.key,
+        "service-account-signing-key-file": pki.key,
+        "service-cluster-ip-range": "10.96.0.0/12",
+    }
+    argv = [str(BINARY), *(f"--{name}={value}" for name, value in options.items())]
+    with contextlib.ExitStack() as stack:
+        stack.callback(etcd.kill)
+        etcd.start()
+        output = stack.enter_context(log.open("wb"))
+        process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        stack.callback(process.wait)
+        stack.callback(process.kill)
+        client = stack.enter_context(contextlib.closing(Client(port, pki.ca)))
+
+        def is_ready() -> bool:
+            assert process.poll() is None, log.read_text()[-2000:]
+            try:
+                service = client.send("GET", "/api/v1/namespaces/default/services/kubernetes")
+                return service.status == client.send("GET", "/readyz").status == 200
+            except OSError:
+                client.close()
+                return False
+
+        wait_for("kube-apiserver is ready", is_ready, START_S)
+        yield client

@@ -1,0 +1,1 @@
+"""Test support for the network stack, Services and DNS."""

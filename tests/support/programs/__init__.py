@@ -1,0 +1,1 @@
+"""Test support for images and the programs in pods."""

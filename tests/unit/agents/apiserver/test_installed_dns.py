@@ -1,0 +1,71 @@
+"""A user's Service takes the place of the one that came with the cluster."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.agents.apiserver.inside import InsideAccess
+from podwire.agents.apiserver.registry.installed_dns import inherit_address, is_replaced_by
+from podwire.agents.node.core.dns_service import name_of_dns
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.resource import SERVICES
+from tests.support.apiserver.api_servers import TOKEN, api_server
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+INSTALLED = {
+    "metadata": {
+        "name": "kube-dns",
+        "namespace": "kube-system",
+        "labels": {"kubernetes.io/name": "CoreDNS"},
+    },
+    "spec": {"clusterIP": "10.3.0.10"},
+}
+
+
+def service(name: str, namespace: str, **spec: str) -> dict[str, dict[str, str]]:
+    return {"metadata": {"name": name, "namespace": namespace}, "spec": spec}
+
+
+@pytest.mark.parametrize(
+    ("new", "takes_place"),
+    [
+        (service("kube-dns", "kube-system"), True),
+        (service("mine", "default", clusterIP="10.3.0.10"), True),
+        (service("kube-dns", "default"), False),
+        (service("mine", "default", clusterIP="10.3.0.11"), False),
+    ],
+)
+def test_the_installed_service_gives_way(new: dict[str, dict[str, str]], takes_place: bool) -> None:
+    assert is_replaced_by(INSTALLED, new, new["metadata"]["namespace"]) == takes_place
+    assert not is_replaced_by(None, new, "kube-system")
+
+
+def test_a_service_of_the_same_name_gets_the_address() -> None:
+    own = service("kube-dns", "kube-system")
+    inherit_address(INSTALLED, own)
+    assert own["spec"] == {"clusterIP": "10.3.0.10"}
+    other = service("kube-dns", "kube-system", clusterIP="10.3.0.99")
+    inherit_address(INSTALLED, other)
+    assert other["spec"] == {"clusterIP": "10.3.0.99"}
+
+
+async def test_the_new_service_is_there_whenever_the_watch_reports_it(tmp_path: Path) -> None:
+    inside, config = InsideAccess(), KubeConfig("https://127.0.0.1:1", token=TOKEN)
+    wanted = service("kube-dns", "kube-system") | {"spec": {"ports": [{"port": 53}]}}
+    async with api_server(tmp_path, inside=inside), inside.client(config) as client:
+        old = await client.create(SERVICES, wanted)
+        # The store answers before its watch reports that the old one is deleted.
+        new = await client.create(SERVICES, wanted)
+        assert new["metadata"]["uid"] != old["metadata"]["uid"]
+        assert new["spec"]["clusterIP"] == old["spec"]["clusterIP"]
+
+
+def test_status_tells_whose_service_it_is() -> None:
+    assert name_of_dns(None) == ""
+    assert name_of_dns(INSTALLED) == "kube-system/kube-dns"
+    assert name_of_dns(service("kube-dns", "kube-system")) == "kube-system/kube-dns (your own)"
+    assert name_of_dns(service("mine", "default")) == "default/mine"

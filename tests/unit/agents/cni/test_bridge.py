@@ -1,0 +1,29 @@
+"""Pods on the bridge: who gets an address again is reached at once."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from podwire.agents.cni.bridge import BridgeConf, BridgePlugin
+from podwire.agents.cni.result import AddressConf
+from podwire.emulator.base.eras import ERAS
+from podwire.emulator.net.addr import parse_ip
+from tests.support.net.joined_kernels import Segment
+
+
+@pytest.mark.parametrize("era", ["modern", "2017"])
+def test_a_pod_with_the_address_of_a_deleted_one_is_reached_at_once(era: str) -> None:
+    net = Segment(nodes=1)
+    (kernel,) = net.kernels
+    plugin = BridgePlugin(kernel, behavior=ERAS[era].cni, rng=random.Random(1))
+    conf = BridgeConf.parse({"bridge": "cni0", "mtu": 1450})
+    address = AddressConf(parse_ip("10.2.1.7"), 24, parse_ip("10.2.1.1"), 0)
+    other = net.pod(0, 9)
+    for name in ("first", "second"):
+        kernel.netns_add(name)
+        plugin.add(conf, address, (), netns=name, ifname="eth0")
+        for asking in (kernel.root, other):
+            assert net.ping(asking, "10.2.1.7"), name
+        plugin.delete(netns=name, ifname="eth0")

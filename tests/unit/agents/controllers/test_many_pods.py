@@ -1,0 +1,156 @@
+"""With many Services and pods, a pod's change costs what it costs, and is written with others."""
+
+from __future__ import annotations
+
+import copy
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.agents.controllers.shared.core.backends import SeenPods, backends
+from podwire.agents.controllers.shared.pace import FEW, MAX_REST_S, REST_FACTOR, Pace
+from podwire.agents.controllers.shared.service_pods import ServicePods
+from podwire.emulator.kube.client.resource import PODS, SERVICES
+from tests.support.apiserver.local_informer import Collection
+from tests.support.operations import executed_lines
+
+if TYPE_CHECKING:
+    from podwire.emulator.kube.client.resource import Resource
+
+
+class Cluster:
+    """The collections of a cluster, and the Services to look at."""
+
+    def __init__(self, services: int) -> None:
+        self.collections = {SERVICES: Collection(), PODS: Collection()}
+        self.queued: list[str] = []
+        self.pods = ServicePods(self, self)  # type: ignore[arg-type]
+        for number in range(services):
+            self.collections[SERVICES].put(service(number))
+            self.collections[PODS].put(pod(number))
+        self.queued.clear()
+
+    def informer(self, resource: Resource) -> Collection:
+        return self.collections[resource]
+
+    def add(self, key: str) -> None:
+        self.queued.append(key)
+
+
+def service(number: int) -> dict[str, Any]:
+    selector = {"app": f"a{number}", "tier": "web"}
+    return {
+        "metadata": {"namespace": "default", "name": f"s{number}"},
+        "spec": {"selector": selector},
+    }
+
+
+def pod(number: int, ip: str = "") -> dict[str, Any]:
+    labels = {"app": f"a{number}", "tier": "web", "more": "x"}
+    return {
+        "metadata": {"namespace": "default", "name": f"p{number}", "labels": labels},
+        "spec": {},
+        "status": {"podIP": ip},
+    }
+
+
+def cost_of_a_pod(services: int) -> int:
+    cluster = Cluster(services)
+
+    def change() -> None:
+        cluster.collections[PODS].put(pod(7, "10.2.0.7"))
+        found = cluster.pods.of(cluster.pods.service("default/s7"))
+        assert [one["metadata"]["name"] for one in found] == ["p7"]
+
+    lines = executed_lines(change)
+    assert set(cluster.queued) == {"default/s7"}
+    return lines
+
+
+def test_a_pod_costs_the_same_among_ten_times_as_many_services() -> None:
+    assert cost_of_a_pod(200) <= cost_of_a_pod(20)
+
+
+def test_a_pod_that_leaves_a_service_is_noticed() -> None:
+    cluster = Cluster(3)
+    starting, moved = pod(1), pod(1, "10.2.0.1")
+    for each in (starting, moved):
+        each["metadata"]["labels"] = {"app": "a2", "tier": "web"}
+    cluster.collections[PODS].put(starting)
+    assert not cluster.queued, "without an address it was behind neither"
+    cluster.collections[PODS].put(pod(1, "10.2.0.1"))
+    cluster.queued.clear()
+    cluster.collections[PODS].put(moved)
+    assert set(cluster.queued) == {"default/s1", "default/s2"}
+
+
+def test_many_pods_are_looked_at_less_often() -> None:
+    now = 0.0
+    pace = Pace(lambda: now)
+    with pace.resting_after("few", FEW):
+        now = 10.0
+    assert pace.wait_s("few") is None
+    with pace.resting_after("many", 1000):
+        pass
+    first = pace.wait_s("many")
+    assert first is not None
+    assert 0 < first < MAX_REST_S
+    now += first
+    assert pace.wait_s("many") is None
+    with pace.resting_after("slow", 1000):
+        now += first
+    assert pace.wait_s("slow") == min(REST_FACTOR * first, MAX_REST_S)
+    with pace.resting_after("endless", 1_000_000):
+        pass
+    assert pace.wait_s("endless") == MAX_REST_S
+
+
+def test_the_last_change_of_a_roll_out_does_not_wait_for_another() -> None:
+    now = 0.0
+    pace = Pace(lambda: now)
+    with pace.resting_after("many", 1000):
+        now += 0.01
+    assert pace.wait_s("many", lambda: True) == pytest.approx(REST_FACTOR * 0.01)
+    now += 0.05
+    assert (pace.wait_s("many", lambda: False) or 0) > 0.9
+    assert pace.wait_s("many", lambda: True) is None
+
+
+def test_a_service_is_ready_with_its_last_pod() -> None:
+    cluster = Cluster(2)
+    assert not cluster.pods.are_ready("default/s1")
+    ready = pod(1, "10.2.0.1")
+    ready["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
+    cluster.collections[PODS].put(ready)
+    assert cluster.pods.are_ready("default/s1")
+
+
+@pytest.mark.parametrize("part", [{"port": 81}, {"nodePort": 30001}])
+def test_a_port_of_a_service_is_changed_without_a_look_at_its_pods(part: dict[str, int]) -> None:
+    cluster = Cluster(3)
+    changed = service(1)
+    changed["spec"]["ports"] = [{"port": 80, "targetPort": 8080}]
+    cluster.collections[SERVICES].put(changed)
+    assert set(cluster.queued) == {"default/s1"}
+    cluster.queued.clear()
+    other = copy.deepcopy(changed)
+    other["spec"]["ports"][0] |= part
+    cluster.collections[SERVICES].put(other)
+    assert not cluster.queued
+    other = copy.deepcopy(other)
+    other["spec"]["ports"][0]["targetPort"] = 8081
+    cluster.collections[SERVICES].put(other)
+    assert set(cluster.queued) == {"default/s1"}
+
+
+def test_a_changed_pod_costs_the_same_behind_a_service_with_ten_times_as_many() -> None:
+    def new_backends(number: int) -> int:
+        pods = [pod(n, f"10.2.{n // 250}.{n % 250 + 1}") for n in range(number)]
+        seen = SeenPods()
+        first = backends(service(1), pods, seen)
+        pods[3] = pod(3, "10.9.0.1")
+        second = backends(service(1), pods, seen)
+        assert second == backends(service(1), pods)
+        return len({*map(id, second)} - {*map(id, first)})
+
+    assert new_backends(200) == new_backends(20) == 1

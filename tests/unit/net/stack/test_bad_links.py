@@ -1,0 +1,241 @@
+"""Links between pods and between nodes that lose packets, or deliver them late or changed."""
+
+from __future__ import annotations
+
+import random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.faults import (
+    POD,
+    Impairment,
+    LinkFault,
+    Target,
+    impairments,
+    machine,
+    machines,
+)
+from podwire.emulator.net.stack.devices.impairment import MAX_WAITING, ImpairedLink
+from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
+from podwire.emulator.net.stack.packet import DropReason
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
+from tests.support.net.joined_kernels import Segment
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.netns import NetNs
+
+A, B, C = "10.2.1.2", "10.2.2.2", "10.2.2.3"
+SERVICE = "10.3.0.9"
+PODS = {
+    parse_ip(ip): frozenset([Target(POD, name, "default")])
+    for name, ip in zip("abc", (A, B, C), strict=True)
+}
+
+
+class Pods:
+    """Pod a on one node, b and c on another; b is behind a Service."""
+
+    def __init__(self) -> None:
+        self.segment = Segment()
+        self.a, self.b, self.c = (self.segment.pod(*at) for at in ((0, 2), (1, 2), (1, 3)))
+        rule = f"-A PREROUTING -d {SERVICE} -j DNAT --to-destination {B}"
+        self.segment.kernels[0].root.netfilter.restore(f"*nat\n{rule}\nCOMMIT\n")
+
+    def fail(self, *faults: LinkFault) -> None:
+        hosts = {self.segment.node_ip(number): machine(f"node-{number}") for number in range(2)}
+        for kernel in self.segment.kernels:
+            kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
+            if faults:
+                kernel.pod_impairments.set_endpoints(PODS, hosts)
+            kernel.invalidate_flows()
+
+    def reaches(self, ns: NetNs, address: str) -> bool:
+        answer = self.segment.ping(ns, address)
+        return answer is not None and answer.icmp_type == ECHO_REPLY
+
+    def round_trip(self, ns: NetNs, address: str) -> float:
+        """The time of one echo, in seconds."""
+        with_answer = ns.sockets.ping_open()
+        began = self.segment.now
+        with_answer.send(parse_ip(address), 1, bytes(56))
+        while with_answer.receive() is None:
+            self.segment.advance(0.001)
+            assert self.segment.now < began + 5
+        with_answer.close()
+        return self.segment.now - began
+
+
+@pytest.fixture
+def pods() -> Pods:
+    return Pods()
+
+
+def cut(*names: str, one_way: bool = False, **fields: float) -> LinkFault:
+    near, *far = (Target(POD, name, "default") for name in names)
+    return LinkFault((near,), tuple(far), Impairment(**{"loss": 100, **fields}), one_way)
+
+
+def test_a_cut_between_two_pods_breaks_their_services_too(pods: Pods) -> None:
+    assert pods.reaches(pods.a, SERVICE)
+    pods.fail(cut("a", "b"))
+    assert not pods.reaches(pods.a, B)
+    assert not pods.reaches(pods.b, A)
+    assert not pods.reaches(pods.a, SERVICE)
+    assert pods.reaches(pods.a, C)
+    assert pods.reaches(pods.c, B)
+    for kernel in pods.segment.kernels:
+        assert kernel.root.drops[DropReason.LINK_BROKEN].packets
+    pods.fail()
+    assert pods.reaches(pods.a, SERVICE)
+
+
+def test_answers_through_a_service_get_lost_where_only_they_do(pods: Pods) -> None:
+    pods.fail(cut("b", "a", one_way=True))
+    sent = pods.b.sockets.tcp_listen(0, 80, 1)
+    client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(SERVICE), 80))
+    pods.segment.advance(0.5)
+    rows = [row.tcp.state.name for row in pods.b.sockets.sockets() if row.proto == "tcp"]
+    assert "SYN_RECEIVED" in rows, "requests arrive"
+    assert client.state.name == "SYN_SENT", "answers do not"
+    client.abort()
+    sent.close()
+
+
+def test_a_pod_alone_is_cut_off_from_all_and_its_node(pods: Pods) -> None:
+    pods.fail(cut("b"))
+    assert not pods.reaches(pods.a, B)
+    assert not pods.reaches(pods.c, B)
+    assert not pods.reaches(pods.b, "10.2.2.1")
+    assert pods.reaches(pods.a, C)
+
+
+def test_packets_come_late_once_in_each_direction(pods: Pods) -> None:
+    assert pods.round_trip(pods.a, SERVICE) < 0.002
+    pods.fail(cut("a", "b", loss=0, delay_s=0.1))
+    assert 0.2 <= pods.round_trip(pods.a, B) < 0.21
+    assert 0.2 <= pods.round_trip(pods.a, SERVICE) < 0.21
+    assert pods.round_trip(pods.a, C) < 0.002
+
+
+def test_tcp_carries_all_bytes_over_a_link_that_reorders_and_duplicates(pods: Pods) -> None:
+    pods.fail(
+        cut("a", "b", loss=3, delay_s=0.01, jitter_s=0.005, duplicate=5, reorder=10, corrupt=3)
+    )
+    listener = pods.b.sockets.tcp_listen(0, 80, 1)
+    client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(SERVICE), 80))
+    data = random.Random(5).randbytes(200_000)
+    client.send(data)
+    pods.segment.advance(1)
+    client.shutdown()
+    server, received = None, bytearray()
+    while server is None or not server.eof:
+        pods.segment.advance(0.05)
+        assert pods.segment.now < 120
+        server = server or listener.accept()
+        if server is not None:
+            received += server.read()
+    assert bytes(received) == data
+
+
+def test_a_fault_of_one_port_leaves_others_alone(pods: Pods) -> None:
+    pods.fail(cut("a", "b", port=80))
+    states = {}
+    for port in (80, 81):
+        pods.b.sockets.tcp_listen(0, port, 1)
+        client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(B), port))
+        pods.segment.advance(0.2)
+        states[port] = client.state.name
+    assert states == {80: "SYN_SENT", 81: "ESTABLISHED"}
+
+
+def test_all_faults_of_a_link_between_pods_have_their_effect(pods: Pods) -> None:
+    pods.fail(
+        cut("a", "b", port=80),
+        cut("a", "b", port=81),
+        cut("a", "b", loss=0, delay_s=0.1),
+        cut("b", loss=0, delay_s=0.02),
+    )
+    pods.round_trip(pods.a, B)  # resolves the neighbours
+    assert 0.24 <= pods.round_trip(pods.a, B) < 0.25
+    states = {}
+    for port in (80, 81, 82):
+        pods.b.sockets.tcp_listen(0, port, 1)
+        client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(B), port))
+        pods.segment.advance(0.5)
+        states[port] = client.state.name
+    assert states == {80: "SYN_SENT", 81: "SYN_SENT", 82: "ESTABLISHED"}
+
+
+def test_a_fault_between_a_pod_and_a_machine_applies_once_in_each_direction(pods: Pods) -> None:
+    own, other = (format_ip(pods.segment.node_ip(number)) for number in range(2))
+    pods.fail(LinkFault(cut("a").near, machines("node-0"), Impairment(delay_s=0.1)))
+    assert 0.2 <= pods.round_trip(pods.a, own) < 0.21
+    assert pods.round_trip(pods.a, other) < 0.002
+
+
+def impair_nodes(pods: Pods, *settings: Impairment) -> None:
+    faults = [LinkFault(machines("one"), machines("two"), each) for each in settings]
+    found = impairments(faults, machine("one"), machine("two"))
+    for kernel in pods.segment.kernels:
+        kernel.root.device("eth0").impairments = LinkImpairments(lambda _: found, random.Random(0))
+
+
+def test_the_delays_of_a_link_between_nodes_add_up_beside_a_loss(pods: Pods) -> None:
+    impair_nodes(pods, Impairment(delay_s=0.05), Impairment(loss=1e-9), Impairment(delay_s=0.01))
+    pods.round_trip(pods.a, B)  # resolves the neighbours
+    assert 0.12 <= pods.round_trip(pods.a, B) < 0.13
+
+
+def echoes(pods: Pods, size: int) -> bool:
+    """Return whether an IP packet of this size gets from a to b and back."""
+    socket = pods.a.sockets.ping_open()
+    socket.send(parse_ip(B), 1, bytes(size - 28))
+    pods.segment.advance(0.1)
+    reply = socket.receive()
+    socket.close()
+    assert reply is None or reply.icmp_type == ECHO_REPLY, "the drop must be silent"
+    return reply is not None
+
+
+def test_an_mtu_between_nodes_counts_the_vxlan_headers_also_of_cached_flows(pods: Pods) -> None:
+    assert all(echoes(pods, 1151) for _ in range(3))
+    impair_nodes(pods, Impairment(mtu=1200))
+    assert [echoes(pods, size) for size in (1150, 1150, 1151)] == [True, True, False]
+
+
+@pytest.mark.parametrize("between_nodes", [True, False])
+@pytest.mark.parametrize(("mtu", "arrives"), [(1500, True), (1200, False)])
+def test_an_mtu_applies_to_the_segments_of_gso_packets(
+    pods: Pods, mtu: int, *, arrives: bool, between_nodes: bool
+) -> None:
+    listener = pods.b.sockets.tcp_listen(0, 80, 1)
+    client = pods.a.sockets.tcp_connect(Endpoint(parse_ip(B), 80))
+    pods.segment.advance(0.1)
+    server = listener.accept()
+    if between_nodes:
+        impair_nodes(pods, Impairment(mtu=mtu))
+    else:
+        pods.fail(cut("a", "b", loss=0, mtu=mtu))
+    client.send(bytes(10_000))
+    pods.segment.advance(1)
+    assert len(server.read()) == (10_000 if arrives else 0)
+
+
+def test_a_rate_spaces_packets_and_what_waits_is_limited() -> None:
+    link = ImpairedLink(Impairment(rate=8000), random.Random(0))
+    arrivals = [at for _ in range(2000) for at, _ in link.carry(bytes(100), 0.0)]
+    assert arrivals[:3] == pytest.approx([0.1, 0.2, 0.3])
+    assert len(arrivals) == MAX_WAITING
+    assert [at for at, _ in link.carry(bytes(100), 1000.0)] == pytest.approx([1000.1])
+
+
+def test_what_a_link_does_is_told_in_words() -> None:
+    told = str(cut("a", "b", loss=5, delay_s=0.1, jitter_s=0.02, rate=2_000_000))
+    assert told == (
+        "default/a ↔ default/b loses 5 % of packets, delays packets by 100 ms ± 20 ms, "
+        "carries 2 Mbit/s"
+    )

@@ -1,9 +1,0 @@
-"""The emulated nginx refuses the arguments that the real one refuses, in its words."""
-
-from __future__ import annotations
-
-from tests.support.nginx_refusals import cases, own_words
-
-
-def test_arguments_are_refused_in_the_real_words() -> None:
-    assert [case._replace(words=own_words(case)) for case in cases()] == cases()
