@@ -72,7 +72,7 @@ class KubeletConfig:
     on_pods_changed: Callable[[], None] = lambda: None
     # Awaited when a pod has a new sandbox, before its containers start.
     before_containers: Callable[[], Awaitable[None]] | None = None
-    # The API server judges what pods ask by their service accounts.
+    # The API server authorizes pods' requests by their service accounts.
     has_rbac: bool = False
     # The store of real images, None if pods may not run them, and the node's real networks.
     image_store: Path | None = None

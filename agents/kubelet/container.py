@@ -41,7 +41,7 @@ T = TypeVar("T")
 
 # Writes that are queued for an attached client; if it reads too slowly, it misses the next ones.
 ATTACH_BUFFER_CHUNKS = 1024
-# What is kept of a line that has not ended: a prompt is shorter.
+# Limit for an unterminated line: a prompt is shorter.
 MAX_OPEN_LINE_BYTES = 256
 # What an interactive program writes before its first client comes; the log has the rest.
 MAX_MISSED_BYTES = 16 * 1024
@@ -58,7 +58,7 @@ class Containers:
 
     def check(self, pod: PodSpec, spec: ContainerSpec, image: Image) -> None:
         """Raise ContainerConfigError if a container may not be made of this image."""
-        # Built-in images with a shell run as root unless they say otherwise.
+        # Built-in images with a shell run as root by default.
         if user := image.user or ("0" if image.style else ""):
             check_not_root(pod, spec, user)
 
@@ -148,13 +148,13 @@ class Container:
     network: StackNetwork = field(init=False)
     # Commands that users have installed in it.
     installed: set[str] = field(init=False, default_factory=set)
-    # What runs beside the program, such as commands; it ends with it.
+    # Concurrent tasks, such as commands; they stop with the program.
     executed: dict[asyncio.Task[Any], None] = field(init=False, default_factory=dict)
     processes: Processes = field(init=False, default_factory=Processes)
-    # The processor time of its program and of commands in it.
+    # The CPU time of its program and of commands in it.
     usage: Usage = field(init=False, default_factory=Usage)
     started_at: float = field(init=False)
-    # Why its program ended, where the exit code does not say it.
+    # Why its program exited, if the exit code does not show it.
     end_reason: str = field(init=False, default="")
     # What its owner should know, for an event.
     notice: str = field(init=False, default="")
@@ -188,7 +188,7 @@ class Container:
         return True
 
     def _resolver(self, network: StackNetwork) -> Resolver:
-        """Resolve names as this container's files and libc say."""
+        """Resolve names according to this container's files and libc."""
         return Resolver(network, self.files.read, self.image.libc, self.role.rng)
 
     def commands(self) -> Commands:
@@ -260,7 +260,7 @@ class Container:
             self._close()
 
     def _close(self) -> None:
-        """The program has ended, and all with it."""
+        """The program and all its tasks have exited."""
         for command in self.executed:  # they are removed later, in callbacks of the loop
             command.cancel()
         self.processes.end()
@@ -280,7 +280,7 @@ class Container:
             stopping.cancel()
 
     def used(self, share: int) -> tuple[float, int]:
-        """Processor seconds and memory.
+        """CPU seconds and memory.
 
         All pods share the node's process: ``share`` is a container's part of its memory.
         """
@@ -358,7 +358,7 @@ class Container:
         """Give the program's real terminal the size of a client's window."""
 
     def beside(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
-        """Start what ends with the container's program, if not earlier."""
+        """Start a task that stops with the container's program, if not earlier."""
         task: asyncio.Task[T] = asyncio.create_task(self.usage.counting(work), name=name)
         self.executed[task] = None
         task.add_done_callback(self.executed.pop)

@@ -61,11 +61,11 @@ FIRST_READY_POLLS = 50
 FIRST_READY_S = 5.0
 # When a pod whose sync failed is synced again (backOffPeriod of the real kubelet).
 SYNC_RETRY_S = 10.0
-# How often to clean up failed sandboxes whose network could not be released at once.
+# How often to clean up failed sandboxes whose network could not be released immediately.
 COLLECT_S = 20.0
 # How often changed ConfigMaps and Secrets come into pods (syncFrequency).
 VOLUMES_PERIOD_S = 60.0
-# Concurrent requests; each needs a TLS connection of its own, about 250 KiB of memory.
+# Concurrent requests; each needs a separate TLS connection, about 250 KiB of memory.
 MAX_REQUESTS = 2
 
 
@@ -146,7 +146,7 @@ class Kubelet:
         return next((each for each in found if each["spec"].get("clusterIP") == address), None)
 
     async def delete_pod(self, namespace: str, name: str) -> None:
-        """Delete a pod whose program has ended outside; it may be gone already."""
+        """Delete a pod whose program has exited outside; it may be gone already."""
         with contextlib.suppress(ApiError, ApiUnreachableError):
             await self._client.delete(PODS, namespace, name, grace_period_s=0)
 
@@ -244,7 +244,7 @@ class Kubelet:
             await asyncio.sleep(SYNC_RETRY_S)
         finally:
             del self.workers[key]
-            # Meanwhile there may be a new pod with the same name.
+            # By now there may be a new pod with the same name.
             self._changed.put_nowait(key)
 
     async def _refresh_volumes(self) -> None:
@@ -267,7 +267,7 @@ class Kubelet:
     # Host ports
 
     def _reject_taken_ports(self, pod: PodSpec, record: PodRecord) -> None:
-        """Refuse a new pod that wants a port of the node which another pod has."""
+        """Reject a new pod that wants a port of the node which another pod has."""
         wanted = host_ports(pod.obj["spec"])
         if not wanted or record.rejected or pod_phase(pod, record) in ("Succeeded", "Failed"):
             return

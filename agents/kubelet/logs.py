@@ -71,7 +71,7 @@ class ContainerLog:
 
     @classmethod
     def ended(cls, path: str, clock: Clock) -> ContainerLog:
-        """The log of a run that has ended, from its file."""
+        """The log of a run that has finished, from its file."""
         log = cls(path, clock)
         log.closed = True
         with contextlib.suppress(FileNotFoundError):
@@ -130,7 +130,7 @@ class ContainerLog:
         self._size = 0
 
     def close(self) -> None:
-        """Write unfinished lines and end the followers, as the container has ended."""
+        """Write unfinished lines and stop the followers, as the container has exited."""
         for stream, rest in self._partial.items():
             if rest:  # without the newline that the program did not write
                 self._write(self._entry(stream, rest, tag="P"))
@@ -190,7 +190,7 @@ class LogSink:
 
 
 async def read_log(log: ContainerLog, options: LogOptions, clock: Clock) -> AsyncIterator[bytes]:
-    """Yield what ``kubectl logs`` prints; with ``follow`` continue until the container ends."""
+    """Yield what ``kubectl logs`` prints; with ``follow`` continue until the container exits."""
     left = options.limit_bytes
     oldest = stamp(clock.time() - options.since_s).encode() if options.since_s else b""
     mark = log.mark()
@@ -318,7 +318,7 @@ class PodLogs:
         return log or ContainerLog.ended(f"{directory}/{numbers[-1]}.log", self._clock)
 
     def of_run(self, container: str, number: int) -> ContainerLog:
-        """The log of one run, which may have ended."""
+        """The log of one run, which may have finished."""
         path = f"{self._directory}/{container}/{number}.log"
         return self._logs.get((container, number)) or ContainerLog.ended(path, self._clock)
 

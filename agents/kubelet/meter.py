@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class Meter:
     """The pods of built-in images share the node's process.
 
-    Its processor time is measured for each of them.  Of its memory, files belong to the pod that
+    Its CPU time is measured for each of them.  Of its memory, files belong to the pod that
     has them; what else has come since the kubelet's start is divided equally.  Real programs are
     measured by the kernel.
     """

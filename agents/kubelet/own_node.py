@@ -94,7 +94,7 @@ class OwnNode:
         group.create_task(self._report_node(), name="kubelet.status")
 
     def resync(self) -> None:
-        """Something has changed that the Node's annotations may tell."""
+        """Handle a change that may affect the Node's annotations."""
         self._resync_requested.set()
 
     async def _until_network_is_ready(self) -> None:
@@ -166,7 +166,7 @@ class OwnNode:
         )
 
     async def _report_node(self) -> None:
-        """Report every five minutes, and at once when readiness or our conditions were changed.
+        """Report every five minutes, and immediately when readiness or our conditions were changed.
 
         The node lifecycle controller sets the conditions to Unknown if a kubelet has not renewed
         its lease for a while.
@@ -177,11 +177,11 @@ class OwnNode:
             self._resync_requested.clear()
             not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
             denied = differs(self._config, self._node, not_ready)
-            # What the Node is known to say.
+            # The Node's last known content.
             annotations = None if denied or now >= due_at else self._config.annotations()
             if not_ready != reported or denied or now >= due_at:
                 try:
-                    # Else it was said just now, when the node registered.
+                    # Otherwise it was just reported, when the node registered.
                     if denied or reported != "never":
                         await self._send_node_status()
                 except (ApiError, ApiUnreachableError) as error:

@@ -29,7 +29,7 @@ class PodNotices:
         self._running = True
 
     def container_ended(self, container: str, exit_code: int) -> None:
-        """A container has ended while its pod continues to run."""
+        """A container has exited while its pod continues to run."""
         self._env.log_event(
             "container exited", f"{container} of pod {self._key} with exit status {exit_code}"
         )

@@ -50,7 +50,7 @@ class PodSockets:
         )
         try:
             await asyncio.wait({serving})
-            if not serving.cancelled():  # it is when the container ends
+            if not serving.cancelled():  # it is when the container exits
                 serving.result()
         finally:
             serving.cancel()

@@ -32,7 +32,7 @@ class Prober:
     """Probes one container.
 
     ``changed`` is called on record changes, ``record_event`` with type, reason and message of an
-    event, ``stop`` when the container has to be started anew, with the probe's own grace if any.
+    event, ``stop`` when the container has to be restarted, with the probe's own grace if any.
     """
 
     def __init__(

@@ -55,7 +55,7 @@ class Streams:
         """The window of the program's terminal has this size."""
         if self._tty and self._output >= 0:
             size = struct.pack("HHHH", rows, columns, 0, 0)
-            with contextlib.suppress(OSError):  # it has ended
+            with contextlib.suppress(OSError):  # it has exited
                 fcntl.ioctl(self._output, termios.TIOCSWINSZ, size)
 
     async def copy(
@@ -84,14 +84,14 @@ class Streams:
 
 async def _copy(descriptor: int, sink: ByteSink) -> None:
     os.set_blocking(descriptor, False)
-    with contextlib.suppress(BrokenPipeError):  # whoever listened has gone
+    with contextlib.suppress(BrokenPipeError):  # the reader has disconnected
         while True:
             try:
                 data = os.read(descriptor, READ_BYTES)
             except BlockingIOError:
                 await _ready(descriptor, writing=False)
                 continue
-            except OSError:  # the last process of a terminal has ended
+            except OSError:  # the last process of a terminal has exited
                 return
             if not data:
                 return

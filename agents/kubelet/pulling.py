@@ -29,7 +29,7 @@ async def pull_image(
 ) -> PulledImage | None:
     """Return the image; None if there is none, with the reason in ``state``.
 
-    ``record_event`` writes an event, ``while_wanted`` ends a pull when its pod is deleted.
+    ``record_event`` writes an event, ``while_wanted`` cancels a pull when its pod is deleted.
     """
     events, now = node.config.behavior.events, node.role.clock.time
     name = full_name(spec.image)

@@ -68,7 +68,7 @@ NODE_FILES: Final = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 TARGET_ROOT: Final = "/proc/1/root"
 # Where the files of containers are on a node.
 DIRECTORY: Final = "var/lib/containers"
-# How long a command's output is waited for when it has ended: what it left in the background may
+# How long a command's output is waited for when it has exited: what it left in the background may
 # keep it open.
 LAST_OUTPUT_S: Final = 1.0
 # How often a container with a limit is measured: a millisecond's work.
@@ -135,7 +135,7 @@ class RealContainers(Containers):
 
     @functools.cached_property
     def groups(self) -> CpuCgroups | None:
-        """Where containers with a limit of processor time are; None where there are no groups."""
+        """Where containers with a CPU limit are; None without cgroups."""
         delegated = delegated_group()
         if delegated is None:
             self._log.warning(
@@ -242,7 +242,7 @@ class RealContainer(Container):
             )
         self._streams.started(self._program.terminal)
         self._processes[self._program.process] = None
-        with contextlib.suppress(OSError):  # it has ended
+        with contextlib.suppress(OSError):  # it has exited
             self._mounts = os.stat(f"/proc/{self._program.process}/ns/mnt").st_ino
 
     def _words(self, argv: Sequence[str], *, tty: bool | None = None) -> dict[str, Any]:
@@ -288,7 +288,7 @@ class RealContainer(Container):
             else:
                 new = self._node.folder / f"{pod}-{id(volume):x}"
                 folder = directory_of(volume, new, self._node.remove)
-            # As Kubernetes has it, nobody writes to what comes from the API server.
+            # As in Kubernetes, content from the API server is read-only.
             is_fixed = read_only or volume.is_from_api
             owner = -1 if group is None else group
             found.append(Bind(os.fspath(folder), sub_path, path, is_fixed, owner))
@@ -337,7 +337,7 @@ class RealContainer(Container):
             self._message = file.read(MAX_MESSAGE_BYTES)
 
     async def _end_the_rest(self) -> None:
-        """End its other processes; those of its own PID namespace have ended with the first."""
+        """Kill its other processes; those of its own PID namespace have exited with the first."""
         if self._pid_namespace == "own" or not self._mounts:
             return
         for _ in range(KILLS):
@@ -357,7 +357,7 @@ class RealContainer(Container):
         self._node.remove(self._folder)
 
     def used(self, share: int) -> tuple[float, int]:
-        """Processor seconds and memory of its processes."""
+        """CPU seconds and memory of its processes."""
         return used_by(self._processes)
 
     async def _limit_memory(self) -> None:
@@ -388,7 +388,7 @@ class RealContainer(Container):
         return True
 
     def _kill(self, pid: int, number: int) -> None:
-        with contextlib.suppress(RunnerError):  # it has ended, and all with it
+        with contextlib.suppress(RunnerError):  # it has exited, with all its processes
             self._node.host_namespaces().kill(pid, number)
 
     def can_execute(self, word: str) -> bool:

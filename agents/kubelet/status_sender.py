@@ -27,8 +27,8 @@ MAX_HOLD_S: Final = 5.0
 class FirstStatuses:
     """Which pod of a node may send its first status, before it has started.
 
-    Where the API server answers at once, each does.  Of a busy one, a pod waits for those before
-    it and for a few answers' time, and most have started by then: their first write says that they
+    Where the API server responds promptly, each does.  Of a busy one, a pod waits for those before
+    it and for a few round trips, and most have started by then: their first write says that they
     run.  Upstream's status manager, too, sends one status at a time, the newest of each pod.
     """
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Stopper:
-    """Ends containers of one pod; ``tasks`` are their programs, which whoever started them removes.
+    """Stops containers of one pod; ``tasks`` are their programs, which the caller removes.
 
     ``record_event`` writes an event about a container, with its type, reason and message.
     """
@@ -37,7 +37,7 @@ class Stopper:
         self._waiting: dict[asyncio.Event, None] = {}
 
     def resync(self) -> None:
-        """A container has ended, or the grace has changed."""
+        """A container has exited, or the grace period has changed."""
         for each in self._waiting:
             each.set()
 
@@ -76,7 +76,7 @@ class Stopper:
     def _begin_hook(
         self, pod: PodSpec, container: Container, ending: Ending, changed: asyncio.Event
     ) -> None:
-        """Run the preStop hook; the grace may end before it, but it ends with its container."""
+        """Run the preStop hook; it may outlast the grace period, but stops with its container."""
 
         async def run() -> None:
             assert container.spec.pre_stop is not None

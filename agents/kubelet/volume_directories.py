@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.shell.files import MemoryFiles
 
-# Bytes that are copied at once.
+# Bytes copied per chunk.
 PIECE: Final = 1 << 20
 
 
@@ -67,7 +67,7 @@ class VolumeFolder:
             return self._volume.mode_of(path)
 
     def remove(self) -> None:
-        """Nobody uses the volume any more."""
+        """Release the volume, which is no longer in use."""
         self._remove(self.path)
 
 
@@ -81,7 +81,7 @@ def let_all_write(folder: Path) -> None:
 def directory_of(volume: MemoryFiles, new: Path, remove: Callable[[Path], None]) -> Path:
     """The folder of a volume; ``new`` is where it is made if it has none yet.
 
-    ``remove`` gets it when nobody uses the volume any more.
+    ``remove`` gets it when the volume is no longer in use.
     """
     if volume.copy is None:
         volume.copy = VolumeFolder(new, volume, remove)

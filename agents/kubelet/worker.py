@@ -92,7 +92,7 @@ class PodWorker:
                 self._stop_one(spec.name, None)
 
     def remove(self) -> None:
-        """Stop at once: the object was deleted from the API server."""
+        """Stop immediately: the object was deleted from the API server."""
         self._removed = True
         self._resync()
 
@@ -297,7 +297,7 @@ class PodWorker:
         return True
 
     async def _post_start(self, container: Container, hook: HookSpec) -> bool:
-        """Run the hook of a container that has started; if it fails, the container ends."""
+        """Run the hook of a container that has started; if it fails, the container is stopped."""
         spec, node = container.spec, self._node
         state = self.record.container(spec.name)
         state.is_in_hook = True
@@ -329,7 +329,7 @@ class PodWorker:
             return None if working.cancelled() or not working.done() else working.result()
         finally:
             working.cancel()
-            self._wake.set()  # what has happened meanwhile is still to be looked at
+            self._wake.set()  # changes since then still need a sync
 
     def _show_back_off(self, back_off: BackOff) -> None:
         state = self.record.container(back_off.name)
@@ -365,7 +365,7 @@ class PodWorker:
         self._resync()
 
     def _message(self, container: Container, code: int) -> str:
-        """What its status says of its end beside the reason."""
+        """The termination details in its status, other than the reason."""
         written, log = container.message(), b""
         if not written and code and container.spec.message_from_log:
             log = last_output(container.log, MAX_LOG_LINES)

@@ -182,7 +182,7 @@ async def serve_streams(
 ) -> web.WebSocketResponse:
     """Upgrade and run ``session``; ``failure`` is sent instead when it cannot be started.
 
-    ``window`` is for a program with a real terminal, which gets and says every byte as it is.
+    ``window`` is for a program with a real terminal, which reads and writes bytes unchanged.
     """
     socket = web.WebSocketResponse(
         protocols=PROTOCOLS, max_msg_size=MAX_MESSAGE_BYTES, compress=False

@@ -102,7 +102,7 @@ class HttpProxy:
 
 
 def cause_of(error: Exception, authority: str) -> str:
-    """Why there is no connection, as Go says it."""
+    """The reason for a failed connection, in Go's wording."""
     inner = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
     if isinstance(inner, ConnectionRefusedError):
         return f"dial tcp {authority}: connect: connection refused"

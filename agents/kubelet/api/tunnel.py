@@ -18,7 +18,7 @@ from podwire.emulator.net.aio.taken_over import taken_over
 if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackNetwork
 
-# The only protocol beside WebSocket that aiohttp lets a connection change to.
+# The only protocol other than WebSocket that aiohttp lets a connection change to.
 PROTOCOL: Final = "tcp"
 _ACCEPTED: Final = (
     b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
@@ -26,7 +26,7 @@ _ACCEPTED: Final = (
 
 
 async def serve_tunnel(request: web.Request, network: StackNetwork) -> web.StreamResponse:
-    """Connect, and carry bytes until one side ends; 503 with the reason if it fails."""
+    """Connect, and relay bytes until one side closes; 503 with the reason if it fails."""
     if request.headers.get("Upgrade", "").lower() != PROTOCOL:
         raise web.HTTPBadRequest(text=f"a tunnel requires the header Upgrade: {PROTOCOL}")
     host, port = request.match_info["host"], int(request.match_info["port"])

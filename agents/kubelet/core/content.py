@@ -69,7 +69,7 @@ _WRITABLE = ("/dev", "/etc/hosts")
 # year.  That is needed because tokens of running pods are not renewed here.
 TOKEN_SECONDS = 3607
 ROOT_CA = "kube-root-ca.crt"
-# Namespaces whose ROOT_CA is known, 2 KiB each; then they are read anew.
+# Namespaces whose ROOT_CA is known, 2 KiB each; then they are read again.
 MAX_ROOT_CAS: Final = 64
 
 
@@ -270,7 +270,7 @@ class PodContent:
         for mount, sub_path in zip(spec.mounts, sub_paths, strict=True):
             volume = volumes.get(mount["name"])
             if volume is not None:
-                # Nobody writes to what comes from the API server.
+                # Content from the API server is read-only.
                 is_fixed = bool(mount.get("readOnly")) or volume.is_from_api
                 root.mount(mount["mountPath"], volume, sub_path=sub_path, read_only=is_fixed)
         return root
@@ -290,7 +290,7 @@ class PodContent:
         return self._volumes[pod.uid]
 
     def _made(self, volume: VolumeFiles) -> MemoryFiles:
-        """A volume that ends with its pod, or is the node's."""
+        """A volume that is deleted with its pod, or is the node's."""
         now = self._clock.time()
         if volume.host_path:
             host = HostFiles(self._clock.time, self._config.state_dir, volume.host_path)
@@ -308,7 +308,7 @@ class PodContent:
         return files
 
     def _kept(self, directory: str) -> MemoryFiles:
-        """A persistent volume; pods of this node that use it at once see the same files."""
+        """A persistent volume; pods of this node that use it concurrently see the same files."""
         files = self._persistent.get(directory)
         if files is None:
             files = KeptFiles(self._clock.time, self._config.state_dir, directory)

@@ -153,7 +153,7 @@ def readiness(node: Mapping[str, Any] | None) -> tuple[str, str]:
 
 
 def differs(config: KubeletConfig, known: Mapping[str, Any] | None, not_ready: str | None) -> bool:
-    """Whether the Node does not say what the kubelet wants, by a change here or by others."""
+    """Whether the Node differs from the desired state, after a local or external change."""
     if known is None:
         return True
     if annotations_patch(config, known):

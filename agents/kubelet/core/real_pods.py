@@ -21,7 +21,7 @@ OUT_OF_MEMORY: Final = "OOMKilled"
 
 
 def user_of(spec: ContainerSpec, image_user: str) -> str:
-    """The user of a container's programs, as an image's ``USER`` says it."""
+    """The user of a container's programs, in the format of an image's ``USER``."""
     uid, gid = spec.security.get("runAsUser"), spec.security.get("runAsGroup")
     if uid is None and gid is None:
         return image_user
@@ -53,7 +53,7 @@ def check_not_root(pod: PodSpec, spec: ContainerSpec, image_user: str) -> None:
 
 
 def groups_of(spec: ContainerSpec) -> list[int]:
-    """The groups that a pod gives to its programs beside their own."""
+    """The supplementary groups that a pod gives its programs."""
     more = spec.security.get("fsGroup")
     return [*(spec.security.get("supplementalGroups") or ()), *([] if more is None else [more])]
 
@@ -75,7 +75,7 @@ def memory_limit(spec: ContainerSpec) -> int:
 
 
 def cpu_limit(spec: ContainerSpec) -> float:
-    """Processors that a container may use, 0 if there is no limit."""
+    """CPUs that a container may use, 0 if there is no limit."""
     return float(parse((spec.resources.get("limits") or {}).get("cpu", 0)))
 
 

@@ -36,7 +36,7 @@ class State(enum.Enum):
 
 
 class Termination(NamedTuple):
-    """How a container ended; times are Unix seconds."""
+    """How a container exited; times are Unix seconds."""
 
     exit_code: int
     reason: str
@@ -72,7 +72,7 @@ class ContainerRecord:
     backoff_s: float = 0.0
     pull_backoff_s: float = 0.0
     backoff_shown_at: float = 0.0
-    # Its image was changed: what runs ends, and the other starts whatever the restart policy.
+    # Its image was changed: stop it and start the new one under any restart policy.
     is_outdated: bool = False
 
     @property
@@ -99,7 +99,7 @@ class ContainerRecord:
         self.next_try_at = self.backoff_s = self.pull_backoff_s = 0.0
 
     def end(self, exit_code: int, reason: str, message: str, now: float) -> None:
-        """The container has ended; the backoff grows with each end soon after a start."""
+        """The container has exited; the backoff grows with each exit soon after a start."""
         self.ended = Termination(
             exit_code, reason, message, self.started_at or now, now, self.container_id
         )
@@ -169,7 +169,7 @@ class PodRecord:
         self.sync_try_at = now + _sync_backoff_s(share, transient=transient)
 
     def reset_sync_backoff(self) -> None:
-        """Retry at once, as the pod was changed; backoffs of pulls and restarts stay."""
+        """Retry immediately, as the pod was changed; backoffs of pulls and restarts stay."""
         self.sync_try_at = 0.0
         for each in self.containers.values():
             if each.reason in _SYNC_ERRORS:

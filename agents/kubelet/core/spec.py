@@ -23,7 +23,7 @@ class ProbeSpec:
     timeout_s: float
     success_threshold: int
     failure_threshold: int
-    # How long a container has to end that failed it, None for as long as its pod says.
+    # How long a container that failed it has to exit; None for the pod's grace period.
     grace_s: int | None = None
 
     @classmethod
@@ -73,7 +73,7 @@ class ContainerSpec(NamedTuple):
     pull_policy: str
     working_dir: str
     stdin: bool
-    # Its input ends with the first client.
+    # Its input closes when the first client leaves.
     stdin_once: bool
     tty: bool
     always_restarted: bool
@@ -210,7 +210,7 @@ class PodSpec(NamedTuple):
         return [str(each["name"]) for each in self.obj["spec"].get("imagePullSecrets") or ()]
 
     def field_path(self, container: ContainerSpec) -> str:
-        """Where the container stands in the object, as its events say it."""
+        """The container's field path in the object, as used in its events."""
         key = "containers"
         if container in self.init_containers:
             key = "initContainers"
@@ -230,7 +230,7 @@ class PodSpec(NamedTuple):
 
     @property
     def creating_reason(self) -> str:
-        """Why a container waits that has no reason of its own."""
+        """The waiting reason of a container that has no specific one."""
         return "PodInitializing" if self.init_containers else "ContainerCreating"
 
     @property

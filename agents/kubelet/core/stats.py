@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# A rate over less than this says little.
+# A rate over a shorter interval is unreliable.
 SHORTEST_S: Final = 5.0
 # Totals kept of each program, so far apart at least: one of the two is old enough.
 KEPT: Final = 2
@@ -23,7 +23,7 @@ _NANO: Final = 1_000_000_000
 
 
 class Total(NamedTuple):
-    """Processor seconds used until a time."""
+    """CPU seconds used until a time."""
 
     at: float
     cpu_s: float
@@ -45,7 +45,7 @@ class Rates:
         self._totals: dict[str, tuple[Total, ...]] = {}
 
     def note(self, programs: Iterable[Program], now: float) -> None:
-        """Keep the totals of this moment, and forget programs that have ended."""
+        """Keep the totals of this moment, and forget programs that have exited."""
         totals = {}
         for program in programs:
             known = self._totals.get(program.key, ())

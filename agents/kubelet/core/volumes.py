@@ -175,7 +175,7 @@ def _mode(section: Mapping[str, Any]) -> int:
 
 
 def _own_modes(source: Mapping[str, Any]) -> tuple[tuple[str, int], ...]:
-    """The permissions that items have of their own."""
+    """The permissions that are set on individual items."""
     section: Mapping[str, Any] = next((source[kind] for kind in API_KINDS if source.get(kind)), {})
     return tuple(
         (item["path"], int(item["mode"]) & 0o777)

@@ -126,7 +126,7 @@ async def _images(runtime: Runtime, ctx: ShellContext, options: Options, words: 
 def _print(
     ctx: ShellContext, options: Options, rows: list[dict[str, str]], headings: Mapping[str, str]
 ) -> int:
-    """Print a table, only IDs, or what ``--format`` says."""
+    """Print a table, only IDs, or the ``--format`` template."""
     if "quiet" in options:
         ctx.out("".join(f"{row['ID']}\n" for row in rows))
     elif "format" in options:
@@ -339,7 +339,7 @@ _VERBS: Final[dict[str, tuple[Verb, str]]] = {
     "top": (_top, ""),
     "version": (_version, "f:format="),
 }
-# What would make or change containers beside the kubelet.
+# Commands that would create or change containers, bypassing the kubelet.
 _OF_USERS: Final = (
     "run", "create", "start", "restart", "rm", "rmi", "build", "pull", "push", "commit", "network",
     "volume", "service", "swarm",

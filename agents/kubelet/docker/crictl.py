@@ -85,7 +85,7 @@ def _one(runtime: Runtime, words: list[str], *, sandbox: bool) -> Found:
 
 
 def _chosen(runtime: Runtime, options: Options, *, sandbox: bool) -> list[DockerContainer]:
-    """The records that a table shows: with -a also ended ones."""
+    """The records that a table shows: with -a also exited ones."""
     found = [
         each.record
         for each in runtime.containers()
@@ -163,7 +163,7 @@ async def _images(runtime: Runtime, ctx: ShellContext, options: Options, words: 
 
 
 def _document(found: Found) -> dict[str, Any]:
-    """What ``inspect`` tells; the process and the network namespace are in ``info``."""
+    """The output of ``inspect``; the process and the network namespace are in ``info``."""
     record, worker = found.record, found.worker
     sandbox = worker.sandbox
     namespace = {"type": "network"}

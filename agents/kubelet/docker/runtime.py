@@ -30,7 +30,7 @@ PAUSE_BYTES = 746_888
 
 
 class Found(NamedTuple):
-    """A container with the pod's worker; ``container`` is None for sandboxes and ended ones."""
+    """A container with the pod's worker; ``container`` is None for sandboxes and exited ones."""
 
     record: DockerContainer
     worker: PodWorker
@@ -47,7 +47,7 @@ class Runtime:
         self._behavior = behavior
 
     def containers(self) -> list[Found]:
-        """All containers of the node's pods, those that ended included."""
+        """All containers of the node's pods, those that exited included."""
         if self._kubelet is None:
             return []
         return [found for worker in self._kubelet.workers.values() for found in self._of(worker)]

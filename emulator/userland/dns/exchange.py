@@ -42,7 +42,7 @@ async def send_queries(
 ) -> list[bytes]:
     """Send all queries from one socket and return the answers, in the same order.
 
-    Raises TimeoutError if one does not come, OSError if the network or the server refuses.
+    Raises TimeoutError if one does not come, OSError if the network or the server rejects it.
     """
     async with asyncio.timeout(timeout_s):
         return await (_by_tcp if tcp else _by_udp)(network, server, queries)

@@ -104,7 +104,7 @@ class DnsListener:
     def receive(
         self, port: Port, data: bytes, client: Client, udp: asyncio.DatagramTransport
     ) -> None:
-        """Answer a datagram: at once, unless another server must be asked."""
+        """Respond to a datagram immediately, unless it must be forwarded."""
         revision = self._server.names.revision
         if known := self._codec.known(port.number, data, revision):
             self._count(client, known.type, known.rcode)

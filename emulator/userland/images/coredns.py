@@ -258,7 +258,7 @@ class CoreDns:
             self._ctx.print("[INFO] Reloading complete")
 
     async def _loop(self, server: DnsServer, listener: DnsListener) -> str:
-        """Ask for each ``loop`` plugin's name; the line with which it ends the program, or ""."""
+        """Query each ``loop`` plugin's name; return its fatal error message, or ""."""
         for number, loop in server.loops:
             client = Client("127.0.0.1", 0, "udp")
             now = self._ctx.clock.time()
@@ -291,7 +291,7 @@ class CoreDns:
 
 
 class PrintedLog(logging.Handler):
-    """Prints what client-go would say."""
+    """Prints client-go's log messages."""
 
     def __init__(self, write: Callable[[str], None]) -> None:
         super().__init__(logging.WARNING)

@@ -176,7 +176,7 @@ class _Handler(SimpleHTTPRequestHandler):
 
 
 async def _read_request(reader: asyncio.StreamReader) -> bytes:
-    """A request line and its headers; what is too long is cut, for the handler to refuse."""
+    """A request line and its headers; what is too long is truncated, for the handler to reject."""
     lines: list[bytes] = []
     while len(lines) <= MAX_HEADERS + 1:
         try:
@@ -186,7 +186,7 @@ async def _read_request(reader: asyncio.StreamReader) -> bytes:
         except asyncio.LimitOverrunError:
             line = await reader.readexactly(MAX_LINE_BYTES + 1)
         lines.append(line)
-        # A first line that is no request is answered at once.
+        # A first line that is no request is answered immediately.
         if line in (b"\r\n", b"\n", b"") or len(line) > MAX_LINE_BYTES or len(lines[0].split()) < 2:
             break
     return b"".join(lines)

@@ -123,7 +123,7 @@ class IngressController:
         return is_informed
 
     async def _obey(self, master: Master) -> None:
-        """Take over what changes, and say where Ingresses are served."""
+        """Apply changes, and publish where Ingresses are served."""
         while True:
             self._changed.clear()
             if self._write():
@@ -171,7 +171,7 @@ class IngressController:
         return True
 
     def _problem(self, text: str) -> str:
-        """What nginx says of a configuration that it refuses, else ""."""
+        """nginx's error for a configuration that it rejects, else ""."""
         files = MemoryFiles(self._ctx.clock.time, files={CONFIG: (text.encode(), 0.0)})
         files.write("/etc/nginx/mime.types", b"types { }")
         try:
@@ -181,7 +181,7 @@ class IngressController:
         return ""
 
     def _sound(self, ingresses: Sequence[Object], certificates: dict[str, str]) -> list[Object]:
-        """Leave out the Ingresses that nginx refuses: the others must go on."""
+        """Leave out the Ingresses that nginx rejects: the others must keep working."""
         sound = []
         for ingress in ingresses:
             text = configuration(read_hosts([ingress], self._known), certificates)
@@ -203,7 +203,7 @@ class IngressController:
     def _write_certificates(self, secrets: Iterable[str]) -> dict[str, str]:
         """Write the certificates of these Secrets; returns their files by the keys of the Secrets.
 
-        One that nginx would refuse is left out, as all hosts would stay as they are.
+        One that nginx would reject is left out, as all hosts would stay as they are.
         """
         files = self._ctx.files
         if not files.is_dir(CERTIFICATES):

@@ -61,7 +61,7 @@ class _Options:
 
 
 async def run_command_line(ctx: ContainerContext, argv: Sequence[str], version: str) -> int:
-    """Do what the command line says; returns the exit code."""
+    """Execute the command line; returns the exit code."""
     options = _Options(argv)
     if options.wrong:
         ctx.print_error(f"nginx: {options.wrong}")
@@ -89,7 +89,7 @@ async def run_command_line(ctx: ContainerContext, argv: Sequence[str], version: 
 
 
 async def _in_background(ctx: ContainerContext, options: _Options, version: str) -> int:
-    """Start nginx as a daemon; like all processes it ends with the container's first one."""
+    """Start nginx as a daemon; like all processes it exits with the container's first one."""
     if await check_configuration(ctx, version, options.config, options.extra, quiet=True):
         return 1
     argv = ["nginx", "-c", options.config, "-g", f"{options.extra} daemon off;".strip()]

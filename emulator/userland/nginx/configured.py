@@ -70,7 +70,7 @@ class _UpstreamError(Exception):
 
 
 class ConfiguredSite:
-    """Answers requests as the configuration says."""
+    """Serves requests according to the configuration."""
 
     def __init__(
         self,

@@ -66,7 +66,7 @@ def _templates(ctx: ContainerContext, directory: str, suffix: str) -> list[str]:
     found = []
     for name in ctx.files.listdir(directory):
         path = posixpath.join(directory, name)
-        # A mounted ConfigMap also has directories of its own, such as ..data.
+        # A mounted ConfigMap also has internal directories, such as ..data.
         if ctx.files.is_dir(path):
             found += [] if name.startswith("..") else _templates(ctx, path, suffix)
         elif name.endswith(suffix):

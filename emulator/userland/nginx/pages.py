@@ -140,7 +140,7 @@ def page_time(version: str) -> float:
 def error_body(status: int, version: str, *, tokens: bool = True) -> bytes:
     """An error page as in ngx_http_special_response.c; since 1.15.6 it has no background colour.
 
-    Without ``tokens``, as after ``server_tokens off``, it does not say the version.
+    Without ``tokens``, as after ``server_tokens off``, it omits the version.
     """
     title = f"{status} {TITLES.get(status, '')}"
     body = "<body>" if numbers_of(version) >= (1, 15, 6) else '<body bgcolor="white">'

@@ -33,7 +33,7 @@ LOGS: Final = "/var/log/nginx"
 ENTRYPOINT: Final = "docker-entrypoint.sh"
 # The first version whose image has an entrypoint.
 ENTRYPOINT_SINCE: Final = (1, 19)
-# The first version whose own configuration has the error log tell of starts.
+# The first version whose default configuration logs startup in the error log.
 NOTICES_SINCE: Final = (1, 19, 10)
 # Containers in which the entrypoint has done its work.
 _prepared: Final[weakref.WeakSet[Files]] = weakref.WeakSet()
@@ -113,7 +113,7 @@ class Master:
         self.ctx.print_error(f"{stamp} [emerg] 1#1: {what}\nnginx: [emerg] {what}")
 
     async def run(self) -> int:
-        """Serve until the container or ``nginx -s`` says stop."""
+        """Serve until stopped by the container or ``nginx -s``."""
         files = self.ctx.files
         if problem := _startup_error(files):
             self._emergency(problem)
@@ -134,7 +134,7 @@ class Master:
         return 0
 
     def _log_start(self) -> None:
-        """Log what scripts wait for, unless the pod has an ``nginx.conf`` or log of its own."""
+        """Log what scripts wait for, unless the pod has a custom ``nginx.conf`` or log."""
         files = self.ctx.files
         if numbers_of(self._version) < NOTICES_SINCE or files.is_dir(LOGS):
             return

@@ -191,7 +191,7 @@ class _Daemon:
         self.flush()
 
     def flush(self) -> None:
-        """Send what the server has to say, and see to its timer and its master."""
+        """Send the server's output, and service its timer and its master."""
         if self._is_over:  # the last connections close
             return
         server = self.server
@@ -273,7 +273,7 @@ class _Daemon:
             await asyncio.sleep(RETRY_S)
 
     def _tick(self) -> int:
-        """Tell the server the time, for its log."""
+        """Pass the server the time, for its log."""
         self.server.now_ms = int(self.clock.time() * 1000)
         return self.server.now_ms
 

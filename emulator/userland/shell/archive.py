@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 BLOCK_BYTES: Final = tarfile.BLOCKSIZE
 # A long name, or the extended header of a member.
 MAX_HEADER_BYTES: Final = 64 * 1024
-# Members that tell something of the next one.
+# Members that describe the next one.
 _HEADERS: Final = (
     tarfile.GNUTYPE_LONGNAME,
     tarfile.GNUTYPE_LONGLINK,

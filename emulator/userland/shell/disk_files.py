@@ -22,7 +22,7 @@ class DiskFiles:
         generated: Mapping[str, Callable[[], bytes]] | None = None,
         on_write: Callable[[str, bytes], bool] | None = None,
     ) -> None:
-        """``on_write(path, data)`` handles writes to generated files; False refuses them."""
+        """``on_write(path, data)`` handles writes to generated files; False rejects them."""
         self._root = root
         self._generated: Mapping[str, Callable[[], bytes]] = generated or {}
         self._on_write = on_write

@@ -55,7 +55,7 @@ class DirectoryCopy(Protocol):
         """The files were replaced."""
 
     def remove(self) -> None:
-        """Nobody uses the volume any more."""
+        """Release the volume, which is no longer in use."""
 
 
 class MemoryFiles:
@@ -120,7 +120,7 @@ class MemoryFiles:
             self.copy.update()
 
     def clear(self) -> None:
-        """Give back the room that the files take, as nobody will use them any more."""
+        """Free the space of the files, which will not be used again."""
         self._files.clear()
         if self.copy is not None:
             self.copy.remove()
@@ -134,7 +134,7 @@ class MemoryFiles:
     def make_mounted(self) -> None:
         """Make the directories in volumes that are mounted, unless there is something.
 
-        Whoever may write to the volume may write there.
+        Any user who may write to the volume may write there.
         """
         for volume, path, _ in self._mounts.values():
             made = ""
@@ -161,7 +161,7 @@ class MemoryFiles:
         return volume._opened(), normalize(f"{base}/{name[len(best) :]}"), read_only
 
     def _opened(self) -> MemoryFiles:
-        """These files, when somebody wants to use them."""
+        """These files, on demand."""
         return self
 
     def _is_protected(self, name: str) -> bool:

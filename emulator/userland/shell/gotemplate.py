@@ -20,7 +20,7 @@ MAX_NESTING: Final = 50
 
 
 class _Part(NamedTuple):
-    """Text, an expression, or a block ``kind`` over an expression, with what stands after else."""
+    """Text, an expression, or a block ``kind`` over an expression, with its else branch."""
 
     text: str = ""
     words: tuple[str, ...] = ()

@@ -124,7 +124,7 @@ async def input_lines(ctx: ShellContext, names: Sequence[str], tool: str) -> Asy
 
 
 async def all_lines(ctx: ShellContext, names: Sequence[str], tool: str) -> list[str]:
-    """All lines of the input, for tools that need them at once; raises UsageError if too many."""
+    """All lines of the input, for tools that need them together; raises UsageError if too many."""
     lines: list[str] = []
     size = 0
     async for line in input_lines(ctx, names, tool):

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-# How much of a large file is in memory at once while it is read.
+# How much of a large file is in memory at a time while it is read.
 _PIECE_BYTES: Final = 1024 * 1024
 
 

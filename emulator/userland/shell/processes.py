@@ -25,13 +25,13 @@ class Process:
     signal: int = 0
 
     def send_signal(self, name: str) -> None:
-        """Deliver a signal; what does not handle it ends."""
+        """Deliver a signal; a process without a handler terminates."""
         if name == "KILL" or not self.handle(name):
             self.signal = signal.Signals[f"SIG{name}"]
             self.task.cancel()
 
     def status(self) -> int:
-        """The exit status of a process that has ended."""
+        """The exit status of a process that has exited."""
         return 128 + self.signal if self.task.cancelled() else self.task.result()
 
 
@@ -73,7 +73,7 @@ class Processes:
         return pid
 
     def add(self, process: Process) -> None:
-        """Enter a process until it ends."""
+        """Register a process until it exits."""
         self.running[process.pid] = process
         process.task.add_done_callback(lambda _: self.running.pop(process.pid, None))
 
@@ -103,7 +103,7 @@ class Processes:
         )
 
     def end(self) -> None:
-        """End all processes, as when process 1 ends."""
+        """Terminate all processes, as when process 1 exits."""
         for process in list(self.running.values()):
             process.send_signal("KILL")
 
@@ -128,7 +128,7 @@ class JoinedProcesses(Processes):
         return self._target.next_pid()
 
     def add(self, process: Process) -> None:
-        """Enter a process until it ends."""
+        """Register a process until it exits."""
         # Not super(): dataclasses with slots are made twice.
         Processes.add(self, process)
         self._own[process.pid] = process

@@ -45,7 +45,7 @@ def is_script(files: Files, path: str) -> bool:
 
 
 def _script_line(ctx: ShellContext, argv: Sequence[str]) -> list[str]:
-    """The command line that runs a script, as its first line ``#!…`` says."""
+    """The command line that runs a script, according to its first line ``#!…``."""
     first = ctx.files.read_part(ctx.path(argv[0]), 0, MAX_SHEBANG_BYTES).partition(b"\n")[0]
     words = first.decode("utf-8", "replace").removeprefix("#!").split()
     if not first.startswith(b"#!") or not words:
@@ -89,7 +89,7 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
 
 
 async def _until_interrupted(ctx: ShellContext, work: Coroutine[Any, Any, int]) -> int:
-    """Run a command until it ends; SIGINT cancels it."""
+    """Run a command until it exits; SIGINT cancels it."""
     command = asyncio.create_task(work, name="shell.command")
     interrupted = asyncio.create_task(ctx.interrupt.wait(), name="shell.interrupt")
     try:

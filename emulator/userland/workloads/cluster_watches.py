@@ -32,7 +32,7 @@ def essential(obj: Object) -> Object:
 
 
 class ClusterWatches:
-    """Watches over the node's own connection, which cost a pod with one of its own 160 KiB each."""
+    """Watches over the node's own connection, which cost 160 KiB each over a pod's connection."""
 
     def __init__(
         self,
@@ -45,7 +45,7 @@ class ClusterWatches:
         """``running`` are informers that the node has anyway.
 
         ``needs_account``: the API server judges each pod by its own account, so that pods have to
-        make watches of their own.
+        open separate watches.
         """
         self.needs_account = needs_account
         self._client = client
@@ -68,7 +68,7 @@ class ClusterWatches:
         return informer
 
     def leave(self, resource: Resource, handler: Handler) -> None:
-        """Undo ``follow``; what nobody follows any more is not watched."""
+        """Undo ``follow``; a watch stops with its last follower."""
         self._running[resource].remove_handler(handler)
         self._followers[resource] -= 1
         if not self._followers[resource] and resource in self._own:

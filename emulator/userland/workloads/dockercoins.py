@@ -28,7 +28,7 @@ def wants_debug(ctx: ContainerContext) -> bool:
 
 
 async def until_stopped(ctx: ContainerContext, work: Coroutine[None, None, None]) -> None:
-    """Do work that has no end of its own until SIGTERM."""
+    """Run endless work until SIGTERM."""
     async with asyncio.TaskGroup() as group:
         task = group.create_task(work)
         await ctx.stop.wait()

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.emulator.userland.workloads.httpd import Handler
 
-# What net/http takes for a page if a handler does not say what it writes.
+# What net/http detects as a page if a handler sets no content type.
 _HTML: Final = re.compile(
     r"[\t\n\f\r ]*<(!--|(!DOCTYPE HTML|HTML|HEAD|SCRIPT|IFRAME|H1|DIV|FONT|TABLE|A|STYLE|TITLE|B"
     r"|BODY|BR|P)[ >])",

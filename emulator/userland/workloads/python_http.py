@@ -68,7 +68,7 @@ def respond(
 
 
 def flask_starts(ctx: ContainerContext, name: str, port: int, *, debug: bool = False) -> None:
-    """Log what Flask's development server says at its start."""
+    """Log the startup messages of Flask's development server."""
     for line in (
         f' * Serving Flask app "{name}" (lazy loading)',
         " * Environment: production",

@@ -22,7 +22,7 @@ class RedisError(PeerError):
 
 
 class _Protocol(asyncio.StreamReaderProtocol):
-    """Closes the connection when the server does, and tells of it."""
+    """Closes the connection when the server does, and reports it."""
 
     def __init__(self, reader: asyncio.StreamReader, lost: asyncio.Event) -> None:
         super().__init__(reader)
@@ -38,7 +38,7 @@ class _Protocol(asyncio.StreamReaderProtocol):
 
 
 class RedisClient:
-    """A connection; ``lost`` is set as soon as it ends."""
+    """A connection; ``lost`` is set as soon as it closes."""
 
     def __init__(
         self, reader: asyncio.StreamReader, transport: asyncio.Transport, lost: asyncio.Event
@@ -59,7 +59,7 @@ class RedisClient:
     async def call(self, *words: str | bytes | int) -> Reply:
         """Send a command and return the answer: text, a number, or None.
 
-        Raises RedisError if the server refuses it, ConnectionError if the connection ends.
+        Raises RedisError if the server rejects it, ConnectionError if the connection closes.
         """
         request = bytearray(b"*%d\r\n" % len(words))
         for word in words:

@@ -33,7 +33,7 @@ class ImageRegistry:
 
     # Images may have to be fetched, which takes time.
     pulls = False
-    # How one brings an image of one's own.
+    # How to supply a custom image.
     _own_images = (
         "set 'images: {source: local}' in the cluster file to use images from 'podwire images load'"
     )

@@ -75,7 +75,7 @@ class RegistryWithStore(ImageRegistry):
         return self.resolve(name)
 
     async def _pull(self, name: str, logins: Sequence[str]) -> None:
-        """Pull in a process of its own, which ends with this task."""
+        """Pull in a separate process, which exits with this task."""
         folder = self._store.folder
         sources = "registry" if self._uses_registries else "local"
         words = (PLACE, os.fspath(folder), name, os.fspath(folder.parent), sources)

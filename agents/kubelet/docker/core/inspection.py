@@ -13,7 +13,7 @@ _NEVER = "0001-01-01T00:00:00Z"
 
 
 def document(container: DockerContainer) -> dict[str, Any]:
-    """What docker tells of a container; pods have their addresses from CNI and not from docker."""
+    """Docker's details of a container; pods have their addresses from CNI and not from docker."""
     is_running = container.exit_code is None
     return {
         "Id": container.container_id,

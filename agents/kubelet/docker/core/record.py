@@ -48,7 +48,7 @@ def docker_name(
     *,
     hashed: bool,
 ) -> str:
-    """The kubelet's name for a container; ``run`` tells its runs apart.
+    """The kubelet's name for a container; ``run`` distinguishes its runs.
 
     A ``hashed`` name has a hash of the container's ``spec`` instead of the number of the attempt.
     """

@@ -38,7 +38,7 @@ class Endpoint(NamedTuple):
 
 
 class Target(NamedTuple):
-    """One thing that a name stands for: an address, or another name (``ExternalName``).
+    """One target of a name: an address, or another name (``ExternalName``).
 
     ``owner`` is the name that an SRV record points to, without the zone.
     """
@@ -195,7 +195,7 @@ def _endpoints(obj: Object) -> Iterator[Endpoint]:
     ports = [_port(port) for port in obj.get("ports") or ()] or [Port("", "", 0)]
     service = _owner(obj)[1]
     for endpoint in obj.get("endpoints") or ():
-        # With publishNotReadyAddresses the controller says ready for all of them.
+        # With publishNotReadyAddresses the controller marks all of them ready.
         if (endpoint.get("conditions") or {}).get("ready") is False:
             continue
         reference = endpoint.get("targetRef") or {}

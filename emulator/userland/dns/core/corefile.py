@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
 DEFAULT_PORT: Final = 53
-# Ends import cycles; CoreDNS allows as many imports of snippets, and as many of files.
+# Breaks import cycles; CoreDNS allows as many imports of snippets, and as many of files.
 MAX_IMPORTS: Final = 1000
 # Lines that imports may add in total, which bounds the memory of a cycle; CoreDNS has no limit.
 MAX_IMPORTED_LINES: Final = 200_000
@@ -43,7 +43,7 @@ _OPEN: Final = Word("{")
 
 
 class Line(NamedTuple):
-    """The words of one line, and where it stands."""
+    """The words of one line, and its source location."""
 
     file: str
     number: int

@@ -37,7 +37,7 @@ _TEXTS: Final = {
         EAI_FAIL: "Non-recoverable error",
     },
 }
-# Questions of one's own come from no client.
+# The server's own queries have no client.
 NO_CLIENT: Final = Client("", 0, "udp")
 _FOUND_OUT: Final = (dns.rcode.NOERROR, dns.rcode.NXDOMAIN)
 
@@ -114,7 +114,7 @@ def _query(
         Request(name.lower(), name, int(kind), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
         for kind in (A, AAAA)
     )
-    # musl divides its time between the attempts, glibc waits anew each time.
+    # musl divides its time between the attempts, glibc restarts the timeout for each.
     wait = config.timeout_s / config.attempts if libc == "musl" else config.timeout_s
     for _ in range(config.attempts):
         for server in config.nameservers:

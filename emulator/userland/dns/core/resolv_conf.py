@@ -15,7 +15,7 @@ MAX_ATTEMPTS: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class ResolvConf:
-    """The file's settings, with the defaults of what it does not say."""
+    """The file's settings, with defaults for those it omits."""
 
     nameservers: tuple[str, ...] = ()
     search: tuple[str, ...] = ()

@@ -38,15 +38,15 @@ PLUGINS: Final = {
     "forward": "forward:Forward",
     "whoami": "whoami:WhoAmI",
 }
-# Beside these, the answers of ``kubernetes`` depend on nothing but its objects.
+# Apart from these, the answers of ``kubernetes`` depend on nothing but its objects.
 _WITHOUT_INFLUENCE: Final = frozenset(
     ("cache", "errors", "forward", "kubernetes", "loadbalance", "loop", "whoami")
 )
-# Servers of their own beside DNS, with the port and path they have by default.
+# Additional servers other than DNS, with the port and path they have by default.
 ENDPOINTS: Final = {"health": ":8080", "ready": ":8181", "prometheus": "localhost:9153"}
 RELOAD_S: Final = 30.0
 MIN_RELOAD_S: Final = 2.0
-# Nothing to do here: their effect is that of the emulator anyway, or nobody can see it.
+# Nothing to do here: their effect is that of the emulator anyway, or is not observable.
 WITHOUT_EFFECT: Final = frozenset(
     {"debug", "bufsize", "cancel", "minimal", "metadata", "multisocket", "timeouts"}
 )

@@ -43,7 +43,7 @@ RETRY_S: Final = 1.0
 
 
 async def run(ctx: ContainerContext, options: Options) -> int:
-    """Serve until SIGTERM; a replica that finds no primary ends."""
+    """Serve until SIGTERM; a replica that finds no primary exits."""
     try:
         port = parse_port(options.text("http-port"), "tcp")
     except ValueError as error:

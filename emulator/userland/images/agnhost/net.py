@@ -114,7 +114,7 @@ class _Runners:
             self._leaked = None
 
     async def run(self, name: str, options: str, message: list[str]) -> None:
-        """Run to the end and say in ``message`` what happens; raises RunnerError."""
+        """Run to the end and report in ``message`` what happens; raises RunnerError."""
         try:
             if name == SERVER:
                 await self._server(read_options(options, ServerOptions()), message)

@@ -83,7 +83,7 @@ class _NetExec:
     """One running server."""
 
     def __init__(self, ctx: ContainerContext, terminated: asyncio.Event, override: str) -> None:
-        """``ctx.stop`` ends the server, ``terminated`` is the signal to end soon."""
+        """``ctx.stop`` stops the server, ``terminated`` is the signal to exit soon."""
         self._ctx = ctx
         self._terminated = terminated
         self._override = override
@@ -237,7 +237,7 @@ class _NetExec:
         return await self._exit(request, leaving.code)
 
     async def _exit(self, request: web.BaseRequest, code: int) -> web.Response:
-        """End the program at once; the client gets no answer."""
+        """Exit immediately; the client gets no response."""
         self._end(code)
         return hang_up(request)
 

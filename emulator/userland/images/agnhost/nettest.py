@@ -45,7 +45,7 @@ ROUNDS: Final = 15
 
 
 async def run(ctx: ContainerContext, options: Options) -> int:
-    """Serve until SIGTERM or /quit, and look for the peers meanwhile."""
+    """Serve until SIGTERM or /quit, and discover the peers concurrently."""
     delay_s = options.number("delay-shutdown")
     message = f"Sleeping {delay_s} seconds before exit ..."
     state = PeerState(ctx.hostname, options.number("peers"))

@@ -32,7 +32,7 @@ MAX_CHUNK_BYTES: Final = 8 * 1024 * 1024
 
 
 async def run(ctx: ContainerContext, options: Options) -> int:
-    """Serve one connection, as the variables say."""
+    """Serve one connection, as the variables specify."""
     return await until_stopped(ctx, _serve_one(ctx))
 
 

@@ -35,7 +35,7 @@ UPLOADS: Final = "/uploads"
 class Subcommand(NamedTuple):
     """Where a subcommand is: a module here, its coroutine and its flags.
 
-    Each one ends at SIGTERM, with the exit code ``at_sigterm`` unless something fails.
+    Each one exits on SIGTERM, with the exit code ``at_sigterm`` unless something fails.
     ``operands`` is how many words it takes; None is any number, and then there are no flags.
     """
 

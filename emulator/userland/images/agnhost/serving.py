@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
     from podwire.emulator.userland.workloads.httpd import Handler
 
-# How a Go program ends as process 1 when it does not handle SIGTERM.
+# How a Go program exits as process 1 when it does not handle SIGTERM.
 EXIT_SIGTERM: Final = 2
 FORM: Final = "application/x-www-form-urlencoded"
 
@@ -38,7 +38,7 @@ def log(ctx: ContainerContext, text: str) -> None:
 
 
 def fatal(ctx: ContainerContext, text: str) -> int:
-    """Log why the program ends, and return its exit code."""
+    """Log why the program exits, and return its exit code."""
     log(ctx, text)
     return 1
 

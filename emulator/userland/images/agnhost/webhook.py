@@ -44,7 +44,7 @@ DELAY_S: Final = 5.0
 
 
 async def run(ctx: ContainerContext, options: Options) -> int:
-    """Admit, refuse and change objects."""
+    """Admit, reject and change objects."""
     known = rules(options.text("sidecar-image"))
 
     async def review(path: str, request: Object) -> Object | None:

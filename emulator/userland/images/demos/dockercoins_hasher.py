@@ -27,7 +27,7 @@ _TEXT: Final = {"Content-Type": "text/plain", "X-Content-Type-Options": "nosniff
 
 
 async def hasher(ctx: ContainerContext) -> int:
-    """``GET /`` tells the pod's name; ``POST /`` answers with the hash after 0.1 s."""
+    """``GET /`` returns the pod's name; ``POST /`` responds with the hash after 0.1 s."""
 
     async def answer(request: web.BaseRequest) -> tuple[int, bytes]:
         if request.path == "/" and request.method in ("GET", "HEAD"):

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.workloads.context import ContainerContext
 
-# The program has no limit of its own; the worker asks for 32.
+# The program itself has no limit; the worker requests 32.
 MAX_BYTES: Final = 1024 * 1024
 
 

@@ -114,7 +114,7 @@ class Worker:
             self._log("INFO", "We already had that coin")
 
     async def _call_redis(self, *words: str | bytes | int) -> Reply:
-        """Send a command; like the library, connect anew once if the connection has ended."""
+        """Send a command; like the library, reconnect once if the connection has closed."""
         try:
             if self._redis is not None and not self._redis.lost.is_set():
                 try:

@@ -26,7 +26,7 @@ def _date(epoch_s: float) -> str:
 
 def _program(version: str) -> Program:
     async def node(ctx: ContainerContext) -> int:
-        """Say on port 8080 which pod answers."""
+        """Respond with the pod's name on port 8080."""
         began = ctx.clock.time()
         requests = 0
 

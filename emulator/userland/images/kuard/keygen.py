@@ -52,7 +52,7 @@ class KeyGen:
         self._changed = asyncio.Event()
 
     def configure(self, config: dict[str, Any]) -> None:
-        """Take other settings, and begin anew."""
+        """Apply new settings and restart."""
         self.config = {name: config.get(name, value) for name, value in DEFAULTS.items()}
         self._changed.set()
 
@@ -81,7 +81,7 @@ class KeyGen:
                 changed.cancel()
 
     async def _work(self) -> bool:
-        """One run; True if the program ends with it."""
+        """One run; True if the program exits after it."""
         config = self.config
         if not config["enable"]:
             return False

@@ -247,7 +247,7 @@ class _Kuard:
 
 
 async def kuard(ctx: ContainerContext, version: str) -> int:
-    """Serve until SIGTERM, or until work ends that was to end the program."""
+    """Serve until SIGTERM, or until a workload that exits on completion finishes."""
     app = _Kuard(ctx, version)
     app.log_start()
     address = _flag(ctx, "address", _HTTP)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# The program has no limits of its own; with these it takes no more than 16 MB.
+# The program itself has no limits; with these it takes no more than 16 MB.
 MAX_QUEUES: Final = 64
 MAX_MESSAGES: Final = 10_000
 MAX_BYTES: Final = 16 * 1024 * 1024

@@ -136,7 +136,7 @@ def _actions(rule: Rule, host: Host) -> str:
     if (root := options.get("app-root")) and rule.path == "/":
         lines.append(f"      if ($uri = /) {{ return 302 {_url(root)}; }}\n")
     if backend is None or not backend.addresses:
-        # Without the Service it is as if nobody was there.
+        # Without the Service the controller appears absent.
         return "".join([*lines, "      return 503;\n"])
     if target := options.get("rewrite-target"):
         pattern = quoted(f"(?i){rule.path}")

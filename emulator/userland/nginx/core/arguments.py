@@ -71,7 +71,7 @@ _SETS: Final = {
 }
 _TIME: Final = r" *(\d+w *)?(\d+d *)?(\d+h *)?(\d+m *)?(\d+s *)?(\d+ms *)?(\d+ *)?"
 _SECONDS: Final = r" *(\d+y *)?(\d+M *)?(\d+w *)?(\d+d *)?(\d+h *)?(\d+m *)?(\d+s *)?(\d+ *)?"
-# What the argument must match, and what nginx says of another.
+# What the argument must match, and nginx's error otherwise.
 _FORMS: Final = {
     "time": (_TIME, '"{name}" directive invalid value'),
     "seconds": (_SECONDS, '"{name}" directive invalid value'),
@@ -96,7 +96,7 @@ _RANGES: Final = {
     "limit_req_status": (400, 599),
 }
 _ACCESS: Final = "(user|group|all):(r|w|rw)"
-# The parameters of directives that have several, and what nginx says of any other.
+# The parameters of directives that have several, and nginx's error for any other.
 _PARAMETERS: Final = {
     "open_file_cache": (r"off|max=\d+|inactive=\d+(ms|[smhdwMy])?", 'invalid "{name}" parameter'),
     "open_log_file_cache": (
@@ -132,7 +132,7 @@ _SET_OF: Final = _by_name(_SETS)
 
 
 def check_arguments(directive: Directive) -> None:
-    """Raise ConfigError for an argument that nginx refuses."""
+    """Raise ConfigError for an argument that nginx rejects."""
     name, args = directive.name, directive.args
     if special := _SPECIAL.get(name):
         special(directive)

@@ -142,7 +142,7 @@ class _Builder:
                 self._warn(str(directive.error('"http2" is not emulated, ignored')))
             elif option != "ssl" and not _LISTEN_OPTIONS.fullmatch(option):
                 raise directive.error(f'invalid parameter "{option}"')
-        # Pods have no IPv6; an address [::] has no effect, unless it also stands for IPv4.
+        # Pods have no IPv6; an address [::] has no effect, unless it also covers IPv4.
         if text.startswith("["):
             if "ipv6only=off" not in options:
                 return
@@ -235,7 +235,7 @@ def load(
     extra: str,
     warn: Callable[[str], None],
 ) -> Config:
-    """Read the configuration ``path``; raises ConfigError if nginx would refuse it.
+    """Read the configuration ``path``; raises ConfigError if nginx would reject it.
 
     ``extra`` are the directives of ``-g``; ``warn`` gets what follows ``[warn]``.
     """

@@ -41,7 +41,7 @@ class LogFormat(NamedTuple):
 
 
 class Name(NamedTuple):
-    """A host name that must resolve when nginx starts; ``error`` is what nginx says if not."""
+    """A host name that must resolve when nginx starts; ``error`` is nginx's message if not."""
 
     host: str
     error: ConfigError

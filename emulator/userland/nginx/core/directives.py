@@ -218,7 +218,7 @@ def _rules() -> dict[tuple[str, bool], _Rule]:
 
 
 _RULES: Final = _rules()
-# Settings of protocols whose ``…_pass`` is refused; without that they have no effect.
+# Settings of protocols whose ``…_pass`` is rejected; without that they have no effect.
 _OTHER_PROTOCOLS: Final = ("fastcgi_", "uwsgi_", "scgi_", "grpc_", "memcached_")
 _OTHER_RULE: Final = _Rule(
     "quiet", frozenset(("http", "server", "location")), 1, 10_000, block=False, flag=False

@@ -73,7 +73,7 @@ class Zones:
                 self._caches[name] = None
 
     def finish(self, http: Directive) -> None:
-        """Raise ConfigError for a zone that nobody defines."""
+        """Raise ConfigError for a zone that is not defined."""
         for name in self._caches:
             if name not in self._defined:
                 end = http._replace(line=http.last_line)

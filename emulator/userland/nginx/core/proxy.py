@@ -85,7 +85,7 @@ def forward(visit: Visit, directive: Directive, place: Scope) -> Outcome:
 
 
 def _target(visit: Visit, path: str, place: Scope, *, dynamic: bool) -> str:
-    """The request target: with a path in ``proxy_pass``, that stands for the location's."""
+    """The request target: with a path in ``proxy_pass``, that replaces the location's."""
     if dynamic and path:
         return path
     if not path and visit.unchanged:

@@ -25,9 +25,9 @@ class FilePart(NamedTuple):
 
 @dataclass(slots=True)
 class Response:
-    """A response.  Without a body of its own (None), that of the upstream server follows.
+    """A response.  Without a body (None), that of the upstream server follows.
 
-    ``keep_alive`` is False if the connection ends with it.
+    ``keep_alive`` is False if the connection closes after it.
     """
 
     status: int

@@ -20,7 +20,7 @@ class Rewriter:
     """Runs the directives of one server or location for one request.
 
     Afterwards, ``scope`` is the block whose settings are in force (that of the last ``if`` that
-    was true), ``moved`` says whether a location must be searched for the new path.
+    was true), ``moved`` indicates whether a location must be searched for the new path.
     """
 
     def __init__(self, visit: Visit, scope: Scope) -> None:

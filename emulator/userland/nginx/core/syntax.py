@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 MAX_WORD_BYTES: Final = 4096
 # The name of the file for directives of ``-g``.
 COMMAND_LINE: Final = "command line"
-# The real nginx has no limit and ends at that of open files.
+# The real nginx has no limit and stops at that of open files.
 MAX_INCLUDE_DEPTH: Final = 50
 _ESCAPES: Final = {'"': '"', "'": "'", "\\": "\\", "t": "\t", "r": "\r", "n": "\n"}
 
 
 class ConfigError(UsageError):
-    """nginx refuses the configuration; the text is what follows ``[emerg]``."""
+    """nginx rejects the configuration; the text is what follows ``[emerg]``."""
 
 
 class Files(Protocol):

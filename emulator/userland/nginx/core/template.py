@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 _VARIABLE = re.compile(r"\$(?:\{(\w+)\}|(\w+)|(.?))", re.ASCII | re.DOTALL)
 _UNCLOSED = re.compile(r"\$\{(\w+)", re.ASCII)
-# What PCRE says where Python's expressions have other words.
+# PCRE's error messages, where they differ from Python's.
 _PCRE_ERRORS = {
     "missing ), unterminated subpattern": "missing closing parenthesis",
     "unterminated character set": "missing terminating ] for character class",

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 MAX_FAILS: Final = 1
 FAIL_TIMEOUT_S: Final = 10.0
-# After so many servers that cannot be used, ip_hash goes on as round robin.
+# After so many servers that cannot be used, ip_hash falls back to round robin.
 HASH_TRIES: Final = 20
 
 

@@ -22,7 +22,7 @@ def escaped_word(text: str) -> str:
 
 
 def split_target(target: str, *, merge_slashes: bool = True) -> tuple[str, str] | None:
-    """Path, decoded and without ``.`` and ``..``, and arguments; None if nginx refuses it."""
+    """Path, decoded and without ``.`` and ``..``, and arguments; None if nginx rejects it."""
     if not target.startswith("/"):
         # RFC 9112 section 3.2.2: the absolute form also has scheme and host.
         _, scheme_end, rest = target.partition("://")

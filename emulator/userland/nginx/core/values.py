@@ -95,7 +95,7 @@ class Values:
         self._zones = Zones()
 
     def finish(self) -> None:
-        """Raise ConfigError if a variable or a zone is used that nobody defines."""
+        """Raise ConfigError if an undefined variable or zone is used."""
         if http := self._config.main.own.get("http"):
             self._zones.finish(http[0])
         for name in self._used:

@@ -76,7 +76,7 @@ class Visit:
         self.scope: Scope = server
         self.location: Location | None = None
         self.uri, self.args = "/", ""
-        # What variables say about the answer.
+        # The response details that variables expose.
         self.status = 0
         self.sent_bytes = 0
         self.head_bytes = 0
@@ -88,7 +88,7 @@ class Visit:
         self.attempts: list[Attempt] = []
         self.proxy_host = self.proxy_port = ""
         self.body = b""
-        # The status that the answer gets in the place of its own, after ``error_page``.
+        # The status that replaces the response's status, after ``error_page``.
         self.error_status = 0
         # True while the path is still that of the request, so that proxies can pass it unchanged.
         self.unchanged = True
@@ -384,7 +384,7 @@ class Visit:
         return self.fail(status, location=target)
 
     def fail(self, status: int, *, location: str = "", headers: Headers = ()) -> Outcome:
-        """The answer for a status: what ``error_page`` says, else nginx's own page."""
+        """The response for a status: the ``error_page`` target, else nginx's own page."""
         recursive = self.scope.is_on("recursive_error_pages", default=False)
         if status != NO_ANSWER and self._changes >= 0 and not (
             self._on_error_page and not recursive

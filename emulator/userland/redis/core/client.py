@@ -103,7 +103,7 @@ class Client:
         return len(self.channels) + len(self.patterns)
 
     def send(self, reply: Reply) -> None:
-        """Queue a reply; a client that asks for too much at once is disconnected."""
+        """Queue a reply; a client that has too much pending output is disconnected."""
         if self.master or self.closing:
             return
         try:

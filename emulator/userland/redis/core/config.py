@@ -151,7 +151,7 @@ def parse_size(text: str) -> int:
 
 
 def parse_config(text: str, version: str) -> Config:
-    """Read a file; raises ConfigError with the message with which Redis ends."""
+    """Read a file; raises ConfigError with the message with which Redis exits."""
     config = Config()
     for number, line in enumerate(text.splitlines(), 1):
         line = line.strip()

@@ -183,7 +183,7 @@ unixsocketperm 0
 zset-max-listpack-entries 128
 zset-max-listpack-value 64
 """
-# What CONFIG SET refuses to change.
+# Settings that CONFIG SET cannot change.
 IMMUTABLE: Final = frozenset(
     (
         *("always-show-logo", "bind", "bind-source-addr", "cluster-enabled", "daemonize"),

@@ -29,7 +29,7 @@ MAX_FILE_BYTES: Final = 2 * MAX_MEMORY_BYTES
 
 
 class LinkError(PeerError):
-    """The master refused or sent something wrong; the connection must be closed."""
+    """The master rejected a request or sent something wrong; the connection must be closed."""
 
 
 class Stage(Enum):
@@ -96,7 +96,7 @@ class MasterLink:
         self.stage = stage
 
     def lost(self, now_ms: int) -> None:
-        """The connection has ended."""
+        """The connection has closed."""
         if self.up:
             self._server.log("Connection with master lost.", WARNING)
             self._server.log("Caching the disconnected master state.", NOTICE)
@@ -105,7 +105,7 @@ class MasterLink:
         self.out.clear()
 
     def receive_data(self, data: bytes, now_ms: int) -> None:
-        """Go on with what the master sent; raises LinkError."""
+        """Process what the master sent; raises LinkError."""
         self.last_ms = now_ms
         self._buffer += data
         while self._buffer:

@@ -70,7 +70,7 @@ class Server:
         self.clients: dict[int, Client] = {}
         self.stream = Stream(rng, config.number("repl-backlog-size"))
         self.link: MasterLink | None = None
-        # Set by SHUTDOWN: the shell saves if this is True, and ends.
+        # Set by SHUTDOWN: the shell saves if this is True, and exits.
         self.stopping: bool | None = None
         self.save_file: Callable[[bytes], None] | None = None
         self.saved_ms: int = self.started_ms
@@ -111,7 +111,7 @@ class Server:
         return client
 
     def disconnect(self, client: Client) -> None:
-        """A connection has ended."""
+        """A connection has closed."""
         self.clients.pop(client.id, None)
         self.writable.pop(client, None)
         client.closing = True
@@ -192,7 +192,7 @@ class Server:
 
     @property
     def shortest_doubles(self) -> bool:
-        """True if doubles are written with as few digits as tell them apart, as since 7.2."""
+        """True if doubles are written with as few digits as distinguish them, as since 7.2."""
         return self.version >= (7, 2)
 
     @property
@@ -386,13 +386,13 @@ class Server:
             return
         cached = self.link is not None and self.link.cached
         self.link = MasterLink(self, host, port)
-        # A master that became a replica asks to go on, too, if it has a history to offer.
+        # A master that became a replica asks to resume, too, if it has a history to offer.
         self.link.cached = cached or self.stream.active
         self.link.down_since_ms = self.now_ms
         self.store.is_replica = True
 
     def follow(self) -> None:
-        """The master's commands begin now; replicas of this server need all data anew."""
+        """The master's commands begin now; replicas of this server need a full resync."""
         self._master_client.reset()
         for client in self.replicas():
             self.close(client)

@@ -42,7 +42,7 @@ class Memory:
     def __init__(self) -> None:
         self.limit = MAX_MEMORY_BYTES
         self.peak = 0
-        # True from when writing was refused until something is removed.
+        # True from a rejected write until something is removed.
         self.full = False
         self._counted = 0
         self._grown = 0
@@ -52,7 +52,7 @@ class Memory:
         self._grown += size
 
     def may_exceed(self, limit: int) -> bool:
-        """True if keys must be counted anew, which is done once for each 1/64 that is written."""
+        """True if keys must be recounted, which is done once for each 1/64 that is written."""
         return self._counted + self._grown > limit and (
             self._counted > limit or self._grown > limit // 64
         )
@@ -74,7 +74,7 @@ class Store:
         self.is_replica = False
         # True while the master's commands are executed: for them, nothing has expired.
         self.applying = False
-        # What expired since it was last told to the replicas.
+        # Expired keys not yet propagated to the replicas.
         self.gone: list[tuple[int, bytes]] = []
         self.expired_keys = 0
         self._databases: dict[int, Database] = {}

@@ -64,7 +64,7 @@ class Stream:
             del self._backlog[: len(self._backlog) - self.limit]
 
     def since(self, stream_id: str, offset: int) -> bytes | None:
-        """What a replica missed that wants to go on at ``offset``; None if it needs everything."""
+        """What a replica missed that wants to resume at ``offset``; None if it needs everything."""
         known = stream_id == self.id or (
             stream_id == self.old_id and 0 <= offset <= self.old_offset
         )

@@ -172,7 +172,7 @@ def parse_float(text: bytes, error: str = NOT_FLOAT) -> float:
 
 
 def _long_double(number: Fraction) -> Fraction:
-    """Round to 64 significant bits, as the processors do on which Redis usually runs."""
+    """Round to 64 significant bits, as the CPUs do on which Redis usually runs."""
     if not number:
         return number
     exponent = abs(number.numerator).bit_length() - number.denominator.bit_length() - 64

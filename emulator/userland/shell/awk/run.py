@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 Array = dict[str, "Value"]
 # The limit of functions that call each other.
 MAX_CALLS: Final = 500
-# After so many nested calls a new task runs the next, for it has a Python stack of its own.
+# After so many nested calls a new task runs the next, for it has a separate Python stack.
 _STACK: Final = 8
 # The limit of an array, for programs that fill one for ever.
 MAX_ELEMENTS: Final = 500_000

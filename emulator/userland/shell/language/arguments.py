@@ -54,7 +54,7 @@ async def read(shell: Interpreter, words: list[str]) -> int:
 async def _read_line(
     shell: Interpreter, *, is_raw: bool, count: int
 ) -> tuple[list[tuple[str, bool]], bool]:
-    """Characters with whether they were escaped, and False if the input has ended before."""
+    """Characters with whether they were escaped, and False if the input reached EOF first."""
     ctx = shell.ctx
     found: list[tuple[str, bool]] = []
     stdin = ctx.stdin

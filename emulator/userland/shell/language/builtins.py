@@ -308,7 +308,7 @@ async def _type(shell: Interpreter, words: list[str]) -> int:
 
 
 async def _command(shell: Interpreter, words: list[str]) -> int:
-    """``command NAME`` runs no function; with -v it tells what would be run."""
+    """``command NAME`` runs no function; with -v it reports what would be run."""
     rest = words[1:]
     if rest[:1] in (["-v"], ["-V"]):
         if len(rest) > 1 and rest[1] in shell.state.functions:

@@ -25,14 +25,14 @@ _DASH: Final = (
 
 
 def report(ctx: ShellContext, error: UsageError) -> None:
-    """Print an error that ends a script or its command."""
+    """Print an error that aborts a script or its command."""
     if isinstance(error, ScriptSyntaxError):
         ctx.line = error.line
     ctx.complain(error_text(ctx.style, str(error)))
 
 
 def error_text(style: str, text: str) -> str:
-    """What the shell of the style says where ash says ``text``."""
+    """The message of this style's shell that corresponds to ash's ``text``."""
     if style == "busybox":
         return text
     for pattern, words in _DASH:

@@ -321,7 +321,7 @@ def _slice(value: str, start: int, length: int | None) -> str:
 
 
 def _choices(text: str) -> list[str]:
-    """What the text within braces stands for; nothing if the braces have no meaning."""
+    """The expansion of the text within braces; nothing if the braces have no meaning."""
     found = _RANGE.fullmatch(text)
     if found is None:
         return text.split(",") if "," in text else []

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 MAX_DEPTH: Final = 100
 # The limit of functions that call each other, for which real shells have their stack.
 MAX_CALLS: Final = 1000
-# After so many nested sequences a new task runs the next, for it has a Python stack of its own.
+# After so many nested sequences a new task runs the next, for it has a separate Python stack.
 _STACK: Final = 25
 EXIT_SYNTAX: Final = 2
 
@@ -127,7 +127,7 @@ class Interpreter:
         return 0 if "n" in self.state.options else await self._sequence(tree)
 
     async def run_tree(self, tree: Script) -> int:
-        """Run a command of an interactive shell; raises ShellExitError if it ends the shell."""
+        """Run a command of an interactive shell; raises ShellExitError if it exits the shell."""
         return await self._catch_errors(self._sequence(tree))
 
     async def finish(self, status: int) -> int:
@@ -176,12 +176,12 @@ class Interpreter:
             replace(self.ctx, env=env, is_first=self.ctx.is_first and replaces), words
         )
         if status == EXIT_SIGPIPE and words[0] in ("echo", "printf"):
-            # In real shells these are builtins, and the signal ends the shell.
+            # In real shells these are builtins, and the signal terminates the shell.
             raise BrokenPipeError
         return status
 
     def fork(self, *, keeps_stack: bool = True) -> Interpreter:
-        """A copy for a subshell; ``keeps_stack`` is False if a task of its own runs it."""
+        """A copy for a subshell; ``keeps_stack`` is False if a separate task runs it."""
         if self.ctx.depth > MAX_DEPTH:
             raise UsageError(f"too many nested shells ({MAX_DEPTH})")
         inner = Interpreter(self.ctx.subshell(), state=self.state.fork())
@@ -190,7 +190,7 @@ class Interpreter:
         return inner
 
     async def subshell(self, work: Awaitable[int]) -> int:
-        """Run this whole shell: ``exit`` ends only this."""
+        """Run this whole shell: ``exit`` leaves only this shell."""
         try:
             status = await self._catch_errors(work)
         except ShellExitError as exit_:
@@ -246,7 +246,7 @@ class Interpreter:
         return status
 
     async def _handle_signals(self) -> bool:
-        """Run the traps of signals that have come; returns True if SIGINT ends the script."""
+        """Run the traps of signals that have come; returns True if SIGINT aborts the script."""
         ctx, state = self.ctx, self.state
         if ctx.interrupt.is_set():
             if "INT" not in state.traps:
@@ -377,9 +377,9 @@ class Interpreter:
         return status
 
     async def _goes_on(self) -> bool:
-        """Let other tasks of the node run; False if Ctrl-C ends a loop."""
+        """Let other tasks of the node run; False if Ctrl-C aborts a loop."""
         await asyncio.sleep(0)
-        # A loop whose output nobody reads ends here, also if its commands ignore that.
+        # A loop whose output has no reader stops here, even if its commands ignore that.
         self.ctx.stdout.write(b"")
         return not self.ctx.interrupt.is_set() or not await self._handle_signals()
 

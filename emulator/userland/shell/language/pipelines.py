@@ -85,7 +85,7 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
 
 
 async def run_in_task(work: Awaitable[int]) -> int:
-    """Run with a Python stack of its own."""
+    """Run with a separate Python stack."""
 
     async def run() -> int:
         return await work

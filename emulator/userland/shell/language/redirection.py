@@ -88,7 +88,7 @@ class _Connection(asyncio.StreamReader):
 
 
 async def _connect(ctx: ShellContext, path: str) -> _Connection:
-    """Connect as a file name says; Ctrl-C ends the attempt."""
+    """Connect to the address in a file name; Ctrl-C aborts the attempt."""
     host, port = path.removeprefix(_TCP).rsplit("/", 1)
     dial = asyncio.create_task(ctx.network.open_connection(host, int(port)), name="shell.connect")
     interrupted = asyncio.create_task(ctx.interrupt.wait(), name="shell.interrupt")

@@ -25,7 +25,7 @@ MAX_VARIABLES_CHARS: Final = 16 * 1024 * 1024
 
 
 class ShellExitError(Exception):
-    """``exit N`` ends the shell."""
+    """``exit N`` exits the shell."""
 
     def __init__(self, status: int) -> None:
         super().__init__(status)
@@ -42,7 +42,7 @@ class LoopControlError(Exception):
 
 
 class ReturnError(Exception):
-    """``return N`` ends a function or a sourced file."""
+    """``return N`` leaves a function or a sourced file."""
 
     def __init__(self, status: int) -> None:
         super().__init__(status)
@@ -64,7 +64,7 @@ class State:
 
     ``exported`` variables are seen by commands.  ``scopes`` has, for each running function, the
     earlier values of its local variables.  ``signals`` are those that have come and wait until the
-    running command ends.
+    running command exits.
     """
 
     arguments: list[str]

@@ -200,7 +200,7 @@ Node = (
 
 
 def can_fail(node: Node) -> bool:
-    """True if the status of this command itself ends a shell with ``set -e``."""
+    """True if the status of this command itself terminates a shell with ``set -e``."""
     if isinstance(node, Redirected):
         return can_fail(node.command)
     return isinstance(node, Simple | Condition | Calculation) or (

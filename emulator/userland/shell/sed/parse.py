@@ -46,7 +46,7 @@ class Substitution(NamedTuple):
 
 
 class Command(NamedTuple):
-    """One command; ``target`` is the index to go on at, for ``{`` and branches."""
+    """One command; ``target`` is the index to jump to, for ``{`` and branches."""
 
     addresses: tuple[Address, ...]
     is_negated: bool

@@ -174,7 +174,7 @@ class Editor:
                     self._pattern, at = rest, 0
                 case "n":
                     if await self._lines.is_last():
-                        # Without a next line, GNU sed prints and ends.
+                        # Without a next line, GNU sed prints and exits.
                         self._finish_cycle()
                         self._status = 0
                         return

@@ -76,7 +76,7 @@ class Hosts:
         self._text: str = content
         self._addresses: dict[str, list[str]] = {}
         self._names: dict[str, list[str]] = {}
-        # What the Corefile says comes first.
+        # The Corefile's entries take precedence.
         for text in (*self._inline, *content.splitlines()):
             ip, *names = text.partition("#")[0].split() or [""]
             if not is_address(ip):

@@ -82,7 +82,7 @@ class Kubernetes:
             (zone for zone in self.options.zones if not zone.endswith(".arpa.")), "cluster.local."
         )
         self._serial = (-1, 0)
-        # Whether only this plugin decides about its names, and nobody counts or changes replies.
+        # Whether only this plugin decides about its names, and no plugin counts or changes replies.
         self.is_alone = False
 
     def handle(self, request: Request, after: Next) -> Handling:
@@ -220,7 +220,7 @@ class Kubernetes:
         return namespace in self._names.namespaces and (not wanted or namespace in wanted)
 
     def _targets(self, name: str, zone: str) -> list[Target]:
-        """What the name stands for; nothing if it exists without an address or alias."""
+        """The name's targets; nothing if it exists without an address or alias."""
         if name in (zone, f"dns-version.{zone}"):
             return []
         if zone.endswith(".arpa."):
@@ -241,7 +241,7 @@ class Kubernetes:
         return found
 
     def _pod(self, question: _Question) -> list[Target]:
-        """``10-244-1-3.default.pod``: insecure means that nobody looks whether it exists."""
+        """``10-244-1-3.default.pod``: insecure means that the pod's existence is not checked."""
         text = question.service
         ip = text.replace("-", "." if text.count("-") == 3 and "--" not in text else ":")
         known = self._names.pods

@@ -18,7 +18,7 @@ MAX_SEEN: Final = 2
 
 
 class Loop:
-    """The server asks itself for ``probe``; ``found`` is the line with which it ends."""
+    """The server queries itself for ``probe``; ``found`` is its fatal error message."""
 
     def __init__(self, setup: Setup) -> None:
         if setup.directive.args:

@@ -43,7 +43,7 @@ def parse_port(text: str, network: str) -> int:
 
 
 def lookup_failed(name: str, resolv_conf: str, *, unknown: bool) -> str:
-    """The error of a name that has no address, or (not ``unknown``) that nobody could tell."""
+    """The error of a name that has no address, or (not ``unknown``) whose lookup failed."""
     servers = (line.split() for line in resolv_conf.splitlines() if line.startswith("nameserver "))
     server = next((words[1] for words in servers if len(words) > 1), "127.0.0.1")
     reason = "no such host" if unknown else "server misbehaving"

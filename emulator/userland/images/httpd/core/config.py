@@ -165,7 +165,7 @@ class _Loader:
     # -- while the files are read ----------------------------------------------------------------
 
     def _expand(self, directives: Iterable[Directive], depth: int) -> Iterator[Directive]:
-        """Follow what is done at once: includes, conditions, modules, variables."""
+        """Apply the parse-time directives: includes, conditions, modules, variables."""
         for directive in directives:
             each = directive._replace(args=tuple(map(self._filled, directive.args)))
             name = each.name.lower()
@@ -268,7 +268,7 @@ class _Loader:
             settings = tuple(self._in_section(each.block, each.name))
             server.sections.append(Section(plain, pattern, is_regex, settings))
         elif each.block is not None:
-            # <Limit>, <Proxy> and others: what they say holds for the server.
+            # <Limit>, <Proxy> and others: their settings apply to the server.
             for inner in each.block:
                 self._in_server(inner, server)
         elif name == "require":

@@ -81,7 +81,7 @@ class SiteResponse:
 
 
 class Site:
-    """Answers as a configuration says; ``version`` is the server's."""
+    """Responds according to a configuration; ``version`` is the server's."""
 
     def __init__(self, config: Config, files: Files, version: tuple[int, ...]) -> None:
         self._config = config
@@ -226,7 +226,7 @@ class Site:
             names = last(settings, "directoryindex", ("index.html",))
             directory = plain.rstrip("/")
             if index := next((each for each in names if files.exists(f"{directory}/{each}")), ""):
-                # What <Files> says of the index is not asked for.
+                # <Files> sections are not consulted for the index.
                 found = self._file(info, f"{directory}/{index}", settings)
                 found.uri = f"{path}{index}"
                 return found
@@ -381,7 +381,7 @@ def _forward(to: str, info: RequestInfo, server: Server) -> Forward:
 
 
 def _is_granted(settings: tuple[Setting, ...], info: RequestInfo) -> bool:
-    """What the innermost ``Require`` lines say: one that holds is enough."""
+    """Evaluate the innermost ``Require`` lines: one match is enough."""
     answers: list[bool] = []
     for name, args in settings:
         if name == "require" and args:
@@ -416,7 +416,7 @@ def _has_indexes(settings: tuple[Setting, ...]) -> bool:
 def _type(path: str, settings: tuple[Setting, ...]) -> str:
     kind = type_of(path)
     if kind == "application/octet-stream" and not path.endswith(".bin"):
-        kind = ""  # the server says no type that it does not know
+        kind = ""  # the server sends no type if it is unknown
     charset = ""
     for name, args in settings:
         if name == "addtype":

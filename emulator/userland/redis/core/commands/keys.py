@@ -45,7 +45,7 @@ def scan(
     """The next cursor and items for ``CURSOR [MATCH pattern] [COUNT count]``.
 
     Items go in the order of a checksum and the cursor is one, so that an item that stays is found
-    whatever is added or removed meanwhile.  With ``call``, items are keys and TYPE is an option.
+    whatever is added or removed in between.  With ``call``, items are keys and TYPE is an option.
     """
     start = cursor_of(args[0])
     count, matches, kind = SCAN_COUNT, None, ""

@@ -201,7 +201,7 @@ def _range(
 ) -> Command:
     def run(call: Call, args: Args) -> Reply:
         how = _options(args[3:], _Range(by, reverse), allowed)
-        # Limits are checked before the key, so that wrong ones are told even if it is missing.
+        # Limits are checked before the key, so that wrong ones are reported even if it is missing.
         _select(SortedSet(), args[1], args[2], how)
         found = _select(_zset(call, args[0]), args[1], args[2], how)
         return _listed(found, scores=how.scores)

@@ -34,7 +34,7 @@ def _exec(call: Call, args: Args) -> Reply:
         raise CommandError("EXECABORT Transaction discarded because of previous errors.")
     if stale:
         return NULL_LIST
-    # Commands that would wait answer at once while there is a queue.
+    # Commands that would block reply immediately while there is a queue.
     client.queue = []
     try:
         return [call.server.execute(client, words) for words in queue]

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 _NAMED: Final = {
     0: "\\0", 7: "\\a", 8: "\\b", 9: "\\t", 10: "\\n", 11: "\\v", 12: "\\f", 13: "\\r",
 }  # fmt: skip
-# The type that each single letter stands for.
+# The type that each single letter denotes.
 _SHORT: Final = {"b": "o1", "c": "c", "d": "u2", "o": "o2", "s": "d2", "x": "x2", "i": "d4"}
 _LINE: Final = 16
 

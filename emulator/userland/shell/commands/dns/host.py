@@ -120,7 +120,7 @@ def _parse(argv: list[str]) -> _Arguments:
 
 
 async def host(ctx: ShellContext, argv: list[str]) -> int:
-    """Print what a name or address stands for, one record a line."""
+    """Print the records of a name or address, one record a line."""
     if argv[1:] == ["-V"]:
         ctx.err(f"host {VERSION}\n")
         return 0

@@ -116,7 +116,7 @@ def sections(message: Message) -> list[tuple[str, list[RRset]]]:
 
 
 def _soa(text: str, column: int) -> str:
-    """The numbers of an SOA record, each on a line of its own."""
+    """The numbers of an SOA record, each on a separate line."""
     server, mailbox, serial, *times = text.split()
     indent = "\t" * (column // _TAB)
     lines = [f"{serial:<10} ; serial"]

@@ -48,7 +48,7 @@ _WORDS: Final = {
 
 
 class _WrongOptionError(UsageError):
-    """Busybox ends with it; BIND's nslookup goes on without the option."""
+    """Busybox exits with it; BIND's nslookup continues without the option."""
 
 
 def _set(settings: QuerySettings, word: str) -> int:
@@ -120,7 +120,7 @@ async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
 
 
 def _has_bind(ctx: ShellContext) -> bool:
-    """Whether the image has BIND's tools beside busybox's."""
+    """Whether the image has BIND's tools in addition to busybox's."""
     return ctx.commands.find("dig") is not None
 
 

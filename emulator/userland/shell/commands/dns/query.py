@@ -34,7 +34,7 @@ TRIES: Final = 3
 
 
 class NoAnswerError(PodwireError):
-    """No server answered; each line says why one did not."""
+    """No server responded; each line gives the reason for one."""
 
 
 class QueryResult(NamedTuple):

@@ -181,7 +181,7 @@ async def _get(ctx: ShellContext, client: EtcdClient, options: Options, words: l
     )
     for kv in found.kvs:
         parts = [] if "print-value-only" in options else [kv.key]
-        # With --keys-only, an empty line stands for each value.
+        # With --keys-only, an empty line replaces each value.
         ctx.stdout.write(b"".join(part + b"\n" for part in (*parts, kv.value)))
     return 0
 

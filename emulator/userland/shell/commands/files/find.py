@@ -138,7 +138,7 @@ class _Finder:
             yield path, depth
 
     async def finish(self) -> None:
-        """Run the commands that take all files at once."""
+        """Run the commands that take all files together."""
         for words, paths in self._collected.items():
             at = words.index("{}") if "{}" in words else len(words)
             if await run_command(self._ctx, [*words[:at], *paths, *words[at + 1 :]]):

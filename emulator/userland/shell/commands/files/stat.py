@@ -16,7 +16,7 @@ BLOCK: Final = 4096
 
 
 async def stat(ctx: ShellContext, argv: list[str]) -> int:
-    """Describe files, or with ``du`` say what they take."""
+    """Describe files, or with ``du`` report their disk usage."""
     options, names = dict[str, str](), list[str]()
     for letter, value in split_options(argv, "c" if argv[0] == "stat" else "d"):
         if letter:

@@ -258,7 +258,7 @@ async def _read(
 
 
 def _described(ctx: ShellContext, info: tarfile.TarInfo) -> str:
-    """What ``tar tv`` says of a member before its name."""
+    """The details that ``tar tv`` prints for a member before its name."""
     moment = datetime.datetime.fromtimestamp(info.mtime, datetime.UTC)
     seconds = ":%S" if ctx.style == "busybox" else ""
     mode = ("d" if info.isdir() else "-") + stat.filemode(info.mode)[1:]

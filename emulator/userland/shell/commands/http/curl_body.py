@@ -101,7 +101,7 @@ async def uploaded(ctx: ShellContext, name: str) -> Body:
 
 
 def _type_of(name: str) -> str:
-    """The types that curl knows by their names' ends."""
+    """The types that curl infers from file extensions."""
     known = {
         ".gif": "image/gif", ".jpg": "image/jpeg", ".jpeg": "image/jpeg", ".png": "image/png",
         ".svg": "image/svg+xml", ".txt": "text/plain", ".htm": "text/html", ".html": "text/html",

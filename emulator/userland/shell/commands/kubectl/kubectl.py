@@ -43,7 +43,7 @@ async def run_kubectl(
 ) -> int:
     """Run one command; returns its exit status.  See ``Session`` for the options."""
     limits = "" if host is None else host.limits
-    # Options of all commands may stand before the command's name.
+    # Options of all commands may appear before the command's name.
     at = 0
     while at < len(words) and words[at].startswith("-") and words[at] not in ("-h", "--help"):
         letter = words[at].startswith("-") and words[at][1:] in ("n", "v")

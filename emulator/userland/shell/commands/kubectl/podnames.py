@@ -51,7 +51,7 @@ async def pods_with(kube: Session, selector: str) -> list[Object]:
 
 
 def container_of(kube: Session, pod: Object) -> str:
-    """The container that is meant; the first one is said to be chosen if there are more."""
+    """The target container; defaults to the first, with a notice if there are several."""
     given = kube.args.text("container")
     names = [each["name"] for each in pod["spec"]["containers"]]
     if not given and len(names) > 1:

@@ -25,13 +25,13 @@ STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 
 
 class NoStreamError(UsageError):
-    """The command could not be started, or the container to attach to has ended."""
+    """The command could not be started, or the container to attach to has exited."""
 
 
 async def attach(kube: Session, path: str, command: list[str], container: str) -> int:
     """Run a command in a container, or attach to its first one; returns the exit status.
 
-    The options ``stdin`` and ``tty`` say which streams are passed on.  Raises ApiError and
+    The options ``stdin`` and ``tty`` select which streams are passed on.  Raises ApiError and
     NoStreamError.
     """
     args, has_tty = kube.args, _uses_tty(kube)

@@ -96,7 +96,7 @@ async def _dial(
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    """The datagrams received by nc's UDP socket; None stands for an ICMP error."""
+    """The datagrams received by nc's UDP socket; None represents an ICMP error."""
 
     def __init__(self) -> None:
         self.arrived: asyncio.Queue[bytes | None] = asyncio.Queue(MAX_DATAGRAMS)
@@ -174,7 +174,7 @@ async def relay(
     writer: asyncio.StreamWriter,
     wait_s: float | None,
 ) -> None:
-    """Pass on data in both directions, until the peer ends or is silent for ``wait_s``."""
+    """Pass on data in both directions, until the peer closes or is silent for ``wait_s``."""
 
     async def send() -> None:
         if ctx.stdin is None:
@@ -196,7 +196,7 @@ async def relay(
             await receive()
             sender.cancel()
     except* (ConnectionError, TimeoutError):
-        # nc ends if the peer resets the connection, or sends nothing for the time of -w.
+        # nc exits if the peer resets the connection, or sends nothing for the time of -w.
         pass
     finally:
         writer.close()

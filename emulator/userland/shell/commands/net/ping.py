@@ -99,7 +99,7 @@ class Options:
     deadline_s: float = 0.0
     quiet: bool = False
     broadcast: bool = False
-    # -M: "want" splits what is too large before it is sent, "do" refuses it.
+    # -M: "want" fragments what is too large before it is sent, "do" rejects it.
     discovery: str = "want"
     source: str = ""
 

@@ -86,7 +86,7 @@ class _Session:
         return reader, writer
 
     async def run(self, client: NodeClient, command: list[str]) -> int:
-        """Run a command until it ends; returns its exit status."""
+        """Run a command until it exits; returns its exit status."""
         ctx = self._ctx
         try:
             key = ctx.files.read(f"{ctx.env.get('HOME', '/root')}/{KEY_FILE}").decode().strip()
@@ -152,7 +152,7 @@ class _Session:
             self._to_host.put_nowait({"stdin": await stdin.readline()})
 
     async def _pass_signals(self) -> None:
-        """Pass Ctrl-C on; a second one ends a session that no longer answers."""
+        """Pass Ctrl-C on; a second one closes an unresponsive session."""
         interrupt = self._ctx.interrupt
         while True:
             await interrupt.wait()

@@ -45,7 +45,7 @@ class Options:
 
 
 class Reply(NamedTuple):
-    """The answer to one probe; ``mark`` is ``!H`` etc., ``final`` means that the trace ends."""
+    """The reply to one probe; ``mark`` is ``!H`` etc., ``final`` means that the trace ends."""
 
     source: int
     rtt_ms: float

@@ -16,7 +16,7 @@ USED, CACHED = 0.06, 0.2
 
 
 async def machine(ctx: ShellContext, argv: list[str]) -> int:
-    """Print what the command's name says."""
+    """Print the information that the command's name selects."""
     flags, _ = parse_flags(argv, "bhkmgtTw")
     match argv[0]:
         case "nproc":

@@ -26,7 +26,7 @@ from podwire.emulator.userland.shell.run import EXIT_SIGINT
 # The limit of one command on standard input.
 MAX_COMMAND_CHARS: Final = 256 * 1024
 # An incomplete command up to this length is parsed again with each new line, so that errors are
-# reported at once; a longer one only with a line that may complete it.
+# reported immediately; a longer one only with a line that may complete it.
 SHORT_COMMAND_CHARS: Final = 4096
 
 
@@ -86,7 +86,7 @@ async def _read_and_run(shell_: Interpreter, name: str) -> int:
     text, until, ctx.status = "", "", 0
     await _prompt(ctx)
     async for line in input_lines(replace(ctx, send_prompt=None), (), name):
-        # Ctrl-C has ended the last command, not the shell.
+        # Ctrl-C has interrupted the last command, not the shell.
         ctx.interrupt.clear()
         if line == END_OF_INPUT and ctx.send_prompt is not None:
             break
@@ -132,7 +132,7 @@ async def _prompt(ctx: ShellContext, *, continued: bool = False) -> None:
         ctx.out(text)
     await ctx.stdout.drain()
     await ctx.stderr.drain()
-    # Let other tasks of the node run, also if many lines are available at once.
+    # Let other tasks of the node run, also if many lines are available immediately.
     await asyncio.sleep(0)
     if ctx.send_prompt is not None:
         await ctx.send_prompt(text)

@@ -18,7 +18,7 @@ FOLLOW_S: Final = 1.0
 
 
 async def tail(ctx: ShellContext, argv: list[str]) -> int:
-    """Print the last lines or bytes; -f goes on with what is added."""
+    """Print the last lines or bytes; -f follows appended data."""
     words, follows = [], False
     for word in argv:
         if word in ("-f", "-F", "--follow", "-fn", "-Fn"):

@@ -47,7 +47,7 @@ def last_applied(live: Object) -> Object | None:
 
 
 def is_same(before: Object, after: Object) -> bool:
-    """Whether two states of an object differ only in what controllers write meanwhile."""
+    """Whether two states of an object differ only in what controllers write in between."""
 
     def wanted(obj: Object) -> Object:
         own = ("resourceVersion", "managedFields")

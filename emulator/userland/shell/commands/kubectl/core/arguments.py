@@ -14,7 +14,7 @@ _FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
 
 
 class Option(NamedTuple):
-    """An option: its letter, whether it is a switch, and its value where it stands alone."""
+    """An option: its letter, whether it is a switch, and its value where it has no argument."""
 
     letter: str = ""
     switch: bool = False

@@ -78,7 +78,7 @@ class Release(NamedTuple):
         )
 
     def describe_version(self, info: Mapping[str, Any], side: str) -> str:
-        """A line of ``kubectl version``; ``info`` is what the server says at /version."""
+        """A line of ``kubectl version``; ``info`` is the server's response to /version."""
         if self.is_current:
             return f"{side} Version: {info.get('gitVersion', '')}\n"
         fields = ", ".join(f'{field}:"{info.get(key, "")}"' for field, key in _INFO.items())

@@ -16,7 +16,7 @@ HASH: Final = "pod-template-hash"
 
 
 def progress(kind: str, obj: Object) -> tuple[str, bool]:
-    """What ``rollout status`` says of an object, and whether it is complete.
+    """The ``rollout status`` message for an object, and whether it is complete.
 
     Raises UsageError if it cannot be, or for a kind without rollouts.
     """

@@ -90,7 +90,7 @@ def _text(value: Any) -> str:
 
 
 def has_old_table(release: Release, kind: str) -> bool:
-    """Whether the release has columns of its own for a kind."""
+    """Whether the release has specific columns for a kind."""
     return old_printer(kind, release.old_columns) is not None
 
 

@@ -34,7 +34,7 @@ OLD_WARNING: Final = (
 
 
 async def apply(kube: Session) -> int:
-    """Create the objects of files, or change them to what the files say."""
+    """Create the objects of files, or update them to match the files."""
     if not kube.args.options.get("filename"):
         raise UsageError("must specify one of -f and -k")
     status = 0

@@ -39,7 +39,7 @@ async def create(kube: Session) -> int:
 
 
 async def send(kube: Session, kind: Kind, obj: Object, what: str) -> None:
-    """Create an object and say so, or only show it with ``--dry-run``."""
+    """Create an object and report it, or only show it with ``--dry-run``."""
     namespace = obj["metadata"].get("namespace") or kube.namespace
     resource, args = kind.resource, kube.args
     dry, params = kube.dry_run, kube.write_params()

@@ -51,7 +51,7 @@ async def rollout(kube: Session) -> int:
 
 
 async def _status(kube: Session, kind: Kind, obj: Object) -> int:
-    """Say what is missing, each time that changes, until the rollout is complete."""
+    """Report what is missing, each time that changes, until the rollout is complete."""
     limit = parse_duration_s(kube.args.text("timeout") or "0")
     path = kind.resource.path(obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
     message = ""

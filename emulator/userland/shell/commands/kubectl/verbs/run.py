@@ -56,7 +56,7 @@ async def run(kube: Session) -> int:
             try:
                 status = await attach(kube, f"{pod_path}/attach", [], container)
             except NoStreamError:
-                # It ended just now.
+                # It exited just now.
                 await print_log(kube, pod, container, {})
                 return _exit_code(await kube.request("GET", pod_path))
             if kind.resource != PODS and not args.on("rm"):
@@ -66,7 +66,7 @@ async def run(kube: Session) -> int:
                 )
             if kube.has_output or args.on("tty"):
                 return status
-        # It ended before anybody could listen.
+        # It exited before a client could attach.
         await print_log(kube, pod, container, {})
         return _exit_code(await kube.request("GET", pod_path))
     finally:
@@ -98,7 +98,7 @@ def _exit_code(pod: Object) -> int:
 
 
 async def _until_running(kube: Session, path: str) -> bool:
-    """Wait until the pod's container runs or has ended; returns whether it runs."""
+    """Wait until the pod's container runs or has exited; returns whether it runs."""
     try:
         async with asyncio.timeout(RUNNING_TIMEOUT_S):
             while True:

@@ -37,7 +37,7 @@ _INFO: Final = {
 
 
 def describe_node(lines: Lines, node: Object, related: Related) -> None:
-    """Everything that kubectl tells of a node."""
+    """kubectl's full description of a node."""
     metadata, spec, status = node["metadata"], node.get("spec") or {}, node.get("status") or {}
     is_current = lines.release.is_current
     lines.field("Name", metadata["name"])

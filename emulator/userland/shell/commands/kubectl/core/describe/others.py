@@ -58,7 +58,7 @@ def _title(name: str) -> str:
 
 
 def describe_namespace(lines: Lines, namespace: Object, related: Related) -> None:
-    """A namespace; quotas and limits have descriptions of their own."""
+    """A namespace; quotas and limits have separate descriptions."""
     lines.field("Name", namespace["metadata"]["name"])
     lines.labels("Labels", namespace["metadata"].get("labels"))
     lines.annotations(namespace)

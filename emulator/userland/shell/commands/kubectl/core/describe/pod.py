@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def describe_pod(lines: Lines, pod: Object, related: Related) -> None:
-    """Everything that kubectl tells of a pod."""
+    """kubectl's full description of a pod."""
     release = lines.release
     metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
     is_old = release.has_old_describe

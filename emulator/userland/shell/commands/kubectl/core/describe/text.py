@@ -17,12 +17,12 @@ if TYPE_CHECKING:
 
 NONE: Final = "<none>"
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
-# Longer annotations stand in lines of their own, and end there.
+# Longer annotations get separate lines, and are truncated there.
 MAX_ANNOTATION: Final = 140
 
 
 class Related(NamedTuple):
-    """What a description tells beside the object: its events, and objects that belong to it.
+    """The related data in a description: its events, and objects that belong to it.
 
     ``events`` is None if they are not shown.
     """
@@ -167,7 +167,7 @@ def describe_events(lines: Lines, related: Related) -> None:
 
 
 def _old_events(lines: Lines, events: Sequence[Object], related: Related) -> None:
-    """The table of kubectl 1.5, whose dashes have lengths of their own."""
+    """The table of kubectl 1.5, whose dashes have irregular lengths."""
     lines.add("FirstSeen\tLastSeen\tCount\tFrom\tSubObjectPath\tType\tReason\tMessage", 1)
     lines.add("\t".join("-" * length for length in (9, 8, 5, 4, 13, 8, 6, 7)), 1)
     for event in events:

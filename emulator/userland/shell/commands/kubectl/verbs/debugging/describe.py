@@ -95,7 +95,7 @@ async def _describe(kube: Session, kind: Kind, obj: Object, *, with_events: bool
 
 
 async def _complete(kube: Session, obj: Object, related: Related) -> Related:
-    """Add the other objects that a description tells of."""
+    """Add the other objects that a description includes."""
     metadata = obj["metadata"]
     name, namespace = metadata["name"], metadata.get("namespace", "")
     kind = obj["kind"]

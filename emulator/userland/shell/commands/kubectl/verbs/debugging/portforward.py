@@ -26,7 +26,7 @@ PORT_BYTES: Final = 2
 
 
 async def forward(kube: Session) -> int:
-    """Serve until Ctrl-C; each connection has a WebSocket of its own."""
+    """Serve until Ctrl-C; each connection has a separate WebSocket."""
     name, *words = kube.args.words or [""]
     if not words:
         raise UsageError(
