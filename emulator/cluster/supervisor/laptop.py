@@ -33,8 +33,9 @@ def plan_laptop(plan: ClusterPlan) -> NodePlan:
     taken = {spec.gateway, spec.control_plane_ip, spec.etcd_ip}
     taken |= {address for node in spec.machines for address in (node.ip, node.gateway)}
     network = spec.node_network
-    offsets = range(network.size - 2, 0, -1)
-    ip = next((network.host(each) for each in offsets if network.host(each) not in taken), None)
+    free = [ip for ip in range(network.broadcast - 1, network.network, -1) if ip not in taken]
+    pool = spec.balancer_pool
+    ip = next((ip for ip in free if not (pool and ip in pool)), free[0] if free else None)
     if ip is None:
         raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
     laptop = NodeSpec(LAPTOP, ip, network, spec.gateway, has_kubelet=False, is_client=True)
