@@ -49,6 +49,7 @@ TERMS: Final = {
 ALLOW: Final = "wording: allow"
 
 SOURCE: Final = ("podwire", "emulator", "agents", "etcd")
+OLD_MODULE_NAMES: Final = "podwire/moved.py"
 DASHBOARD: Final = "agents/apiserver/dashboard/"
 # Modules whose public docstrings users read in the reference or with help().
 PUBLIC_API: Final = (
@@ -171,7 +172,7 @@ def user_facing_files(root: Path) -> Iterator[str]:
                 path = (relative / name).as_posix()
                 if (
                     name.endswith(_CHECKED_WHOLE)
-                    or (name.endswith(".py") and top != "docs")
+                    or (name.endswith(".py") and top != "docs" and path != OLD_MODULE_NAMES)
                     or (name.endswith((".js", ".html")) and path.startswith(DASHBOARD))
                 ):
                     yield path
