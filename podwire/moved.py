@@ -5,7 +5,10 @@ from typing import Final
 # Old package, new package, and the modules that moved; "old>new" is one that was also renamed.
 _MOVES: Final = (
     ("agents.flannel.core", "emulator.base", "gotime>go_duration"),
-    ("emulator.compare", "emulator.compare", "story>scenario contestants>variants"),
+    ("emulator.compare", "emulator.compare", "story>scenario contestants>variants figures>results"),
+    ("emulator.cli", "emulator.cli", "plugin_verb>plugin_subcommand"),
+    ("emulator.testing", "emulator.testing", "stock>cluster_pool"),
+    ("agents.node", "agents.node", "gathering>startup_barrier"),
     ("emulator.shell.commands.kubectl.core", "emulator.kube.apimachinery", "jsonpath"),
     ("emulator", "emulator.base", "errors patterns"),
     (
@@ -61,20 +64,21 @@ _MOVES: Final = (
     (
         "emulator.cluster",
         "emulator.cluster.state",
-        "admin_kubeconfig authority blocks contents credentials directory home kubeconfig pki "
-        "resuming sockets stored log_file",
+        "admin_kubeconfig authority blocks>loopback_ranges contents credentials directory home "
+        "kubeconfig pki resuming sockets stored log_file",
     ),
     (
         "emulator.cluster",
         "emulator.cluster.supervisor",
         "supervisor>daemon caller capacity helper joining laptop launch lifetime membership "
-        "process process_faults role_state slowness starting status_document watched_process "
-        "zygote",
+        "process process_faults role_state>component_state slowness starting status_document "
+        "watched_process zygote",
     ),
     (
         "emulator.cluster",
         "emulator.cluster.components",
-        "control_plane_role controlplane etcd_role first_objects role_table roles",
+        "control_plane_role>control_plane_process controlplane etcd_role>etcd first_objects "
+        "role_table>table roles>nodes",
     ),
     ("emulator.cluster", "emulator.cluster.virtual", "virtual>cluster simulated simulated_servers"),
     ("emulator", "emulator.cluster", "running>client"),
@@ -97,7 +101,7 @@ _MOVES: Final = (
     (
         "emulator.cli",
         "emulator.cli.components",
-        "etcd controlplane node single_role etcd_access host_identity",
+        "etcd controlplane node single_role>foreground etcd_access host_identity",
     ),
     (
         "agents.node",

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from podwire import Cluster
     from podwire.emulator.testing.cleaning import Snapshot
-    from podwire.emulator.testing.stock import Stock
+    from podwire.emulator.testing.cluster_pool import Stock
 
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
@@ -257,11 +257,11 @@ def podwire_shared(
 
 def _stock(config: pytest.Config) -> Stock:
     """Where the clusters of ``podwire_cluster`` come from."""
-    from podwire.emulator.testing import stock
+    from podwire.emulator.testing import cluster_pool
 
     state = _state(config)
     if state.stock is None:
-        state.stock = stock.Stock()
+        state.stock = cluster_pool.Stock()
     return state.stock
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.gathering import StartupBarrier
+    from podwire.agents.node.startup_barrier import StartupBarrier
     from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
     from podwire.emulator.host.control.transport import ControlTransport
     from podwire.emulator.host.role import RoleEnv

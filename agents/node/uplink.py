@@ -10,9 +10,9 @@ from podwire.agents.node.gateway.early_ports import EarlyPorts
 from podwire.agents.node.gateway.host_ports import HostPorts
 from podwire.agents.node.gateway.node_ports import NodePorts
 from podwire.agents.node.gateway.stack import GatewayStack
-from podwire.agents.node.gathering import StartupBarrier
 from podwire.agents.node.links import Links, server_network
 from podwire.agents.node.peers import Peers
+from podwire.agents.node.startup_barrier import StartupBarrier
 from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, format_mac

@@ -13,7 +13,7 @@ from podwire.emulator.base.files.output_file import write_output_file
 if TYPE_CHECKING:
     import argparse
 
-    from podwire.emulator.compare.figures import Run, Table
+    from podwire.emulator.compare.results import Run, Table
     from podwire.emulator.compare.runs import Failure, Job
 
 DEFAULT_NETWORKS: Final = "flannel,calico,reflectors,gossip,weave"
@@ -79,7 +79,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from podwire.emulator.compare.figures import by_setting
+    from podwire.emulator.compare.results import by_setting
     from podwire.emulator.compare.text import LEGEND, merge, table_lines, to_csv
 
     known = {} if args.csv is None else _read(args.csv)
@@ -109,7 +109,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _jobs(args: argparse.Namespace) -> list[Job]:
     """All runs that the options ask for; raises UsageError."""
-    from podwire.emulator.compare.figures import Setting
+    from podwire.emulator.compare.results import Setting
     from podwire.emulator.compare.runs import MAX_PROCESSES, PROCESSES, VIRTUAL_TIME, Job
     from podwire.emulator.compare.variants import find
 

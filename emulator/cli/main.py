@@ -246,7 +246,7 @@ def _load(name: str, arguments: list[str] | None) -> Verb | None:
     plugin = networks.find_verb(name)
     if plugin is None:
         return None
-    from podwire.emulator.cli.plugin_verb import PluginVerb
+    from podwire.emulator.cli.plugin_subcommand import PluginVerb
 
     return PluginVerb(plugin)
 

@@ -11,7 +11,7 @@ from podwire.emulator.compare.scenario import FIGURES
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.emulator.compare.figures import Figure, Setting, Table
+    from podwire.emulator.compare.results import Figure, Setting, Table
 
 TIMES: Final = ("join", "block", "withdrawn", "link", "crash", "poweroff")
 # Figures that depend on the number of nodes.

@@ -13,8 +13,8 @@ import time
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.compare.figures import Run, Setting
 from podwire.emulator.compare.processes import run_with_processes
+from podwire.emulator.compare.results import Run, Setting
 from podwire.emulator.compare.scenario import Pace
 from podwire.emulator.compare.variants import find
 from podwire.emulator.compare.virtual import run_in_virtual_time

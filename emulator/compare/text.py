@@ -8,13 +8,13 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.compare.figures import Figure, Setting
+from podwire.emulator.compare.results import Figure, Setting
 from podwire.emulator.compare.scenario import FIGURES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from podwire.emulator.compare.figures import Table
+    from podwire.emulator.compare.results import Table
 
 CSV_COLUMNS: Final = (
     "network",

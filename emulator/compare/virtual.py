@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.faults.injector import Injector
-from podwire.emulator.cluster.supervisor.role_state import RoleState
+from podwire.emulator.cluster.supervisor.component_state import RoleState
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.simulated import start_nodes

@@ -42,7 +42,7 @@ class RoleEnv:
     notices: Notices = field(default_factory=Notices)
     # Servers without credentials listen with it.
     guard: PeerUidCheck = field(default_factory=PeerUidCheck)
-    # A node starts with many others, and is notified when all are up: see ``node/gathering.py``.
+    # A node starts with many others and is notified when all are up: ``node/startup_barrier.py``.
     gathers: bool = False
 
     def ready(self, info: str = "") -> None:

@@ -7,7 +7,7 @@ import os
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.base.control_methods import ServerMethod
-from podwire.emulator.cli.components.single_role import (
+from podwire.emulator.cli.components.foreground import (
     add_cluster_options,
     check_ip,
     cluster_plan,
@@ -35,7 +35,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from podwire.emulator.cluster.components.control_plane_role import controlplane_config
+    from podwire.emulator.cluster.components.control_plane_process import controlplane_config
     from podwire.emulator.cluster.state.credentials import renewal_note
     from podwire.emulator.cluster.supervisor.launch import write_credentials
 

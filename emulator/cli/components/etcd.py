@@ -73,7 +73,7 @@ def run(args: argparse.Namespace) -> int:
     options = flags.read(values, os.environ, given.get("config-file"))
     if args.command:
         return _snapshot(args.command, options, skip="skip-hash-check" in given)
-    # Not with single_role.run_in_terminal: importing what it needs would double the start time.
+    # Not with foreground.run_in_terminal: importing what it needs would double the start time.
     from podwire.emulator.cluster.supervisor.process import run_role
     from podwire.emulator.host.sockets.health import answering_health_checks
 

@@ -9,14 +9,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cli.components.host_identity import address_towards, host_name
-from podwire.emulator.cli.components.single_role import (
+from podwire.emulator.cli.components.foreground import (
     add_cluster_options,
     check_ip,
     cluster_plan,
     join_cluster,
     run_in_terminal,
 )
+from podwire.emulator.cli.components.host_identity import address_towards, host_name
 from podwire.emulator.cluster.client.status import ANSWER_TIMEOUT_S
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec, check_node_name
 from podwire.emulator.host.control.client import ServerClient
@@ -154,7 +154,7 @@ def _spec(plan: ClusterPlan, like: NodeSpec, name: str, ip: int) -> NodeSpec:
 async def _join(plan: ClusterPlan, node: NodePlan, wait_s: float, env: RoleEnv) -> None:
     """Run the node as soon as the control plane has written the credentials."""
     from podwire.agents.node.daemon import run_node
-    from podwire.emulator.cluster.components.roles import node_config, nodes_of
+    from podwire.emulator.cluster.components.nodes import node_config, nodes_of
     from podwire.emulator.cluster.state.authority import Authority
     from podwire.emulator.cluster.state.credentials import Credentials, renewal_note
 

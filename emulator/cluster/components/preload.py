@@ -22,8 +22,8 @@ from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
 from podwire.emulator.base.cpython.tuning import is_enabled
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
-from podwire.emulator.cluster.components.control_plane_role import kubeconfig
-from podwire.emulator.cluster.components.roles import is_large_cluster, roles_of
+from podwire.emulator.cluster.components.control_plane_process import kubeconfig
+from podwire.emulator.cluster.components.nodes import is_large_cluster, roles_of
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.userland.images.table import default_registry

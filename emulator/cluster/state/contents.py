@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.request import RECORD
-from podwire.emulator.cluster.state.blocks import CLAIMED, CLAIMING
+from podwire.emulator.cluster.state.loopback_ranges import CLAIMED, CLAIMING
 from podwire.emulator.cluster.state.sockets import RUN
 from podwire.emulator.host.linux.user_namespace import remove_all
 from podwire.emulator.host.oci.node_images import NODE_IMAGES

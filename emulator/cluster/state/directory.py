@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import ROLES
-from podwire.emulator.cluster.state.blocks import claim_free_block, share_block
 from podwire.emulator.cluster.state.contents import (
     CUTS,
     DISPOSABLE,
@@ -28,6 +27,7 @@ from podwire.emulator.cluster.state.contents import (
     remove_contents,
 )
 from podwire.emulator.cluster.state.home import cluster_directory, home
+from podwire.emulator.cluster.state.loopback_ranges import claim_free_block, share_block
 from podwire.emulator.cluster.state.sockets import (
     CONTROL_SUFFIX,
     RUN,

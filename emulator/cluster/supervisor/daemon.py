@@ -23,6 +23,7 @@ from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.cluster_file import ROLES
 from podwire.emulator.cluster.state.resuming import End
+from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, RoleState
 from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
@@ -32,7 +33,6 @@ from podwire.emulator.cluster.supervisor.process_faults import (
     begin_fault,
     reset_connections,
 )
-from podwire.emulator.cluster.supervisor.role_state import RESTART_FIRST_S, RoleState
 from podwire.emulator.cluster.supervisor.slowness import slow_down
 from podwire.emulator.cluster.supervisor.starting import Start
 from podwire.emulator.cluster.supervisor.status_document import status_document

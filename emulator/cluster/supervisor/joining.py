@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
+from podwire.emulator.cluster.supervisor.component_state import RoleState
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, plan_laptop
 from podwire.emulator.cluster.supervisor.membership import (
     add_node,
@@ -22,7 +23,6 @@ from podwire.emulator.cluster.supervisor.process_faults import (
     give_back,
     introduce_node,
 )
-from podwire.emulator.cluster.supervisor.role_state import RoleState
 
 if TYPE_CHECKING:
     import logging

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
-from podwire.emulator.cluster.components.role_table import RoleTable
+from podwire.emulator.cluster.components.table import RoleTable
 from podwire.emulator.cluster.spec.plan import kubelet_hosts, make_plan
 from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig

@@ -1,7 +1,7 @@
 """A cluster's start: which roles begin when, how far it is, and when it has failed.
 
 Many nodes start in turns, if their network allows it: each becomes ready without knowing of the
-others, and in the end all read them at once (``agents/node/gathering.py``).
+others, and in the end all read them at once (``agents/node/startup_barrier.py``).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.role_state import RoleState
+    from podwire.emulator.cluster.supervisor.component_state import RoleState
 
 # A start fails if it gets no further for so long.
 START_TIMEOUT_S: Final = 120.0

@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
+    from podwire.emulator.cluster.supervisor.component_state import RoleState
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
-    from podwire.emulator.cluster.supervisor.role_state import RoleState
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.topology import Topology
 

@@ -19,16 +19,16 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_api_server
 from podwire.emulator.cluster.client.topology import follow
-from podwire.emulator.cluster.components.control_plane_role import (
+from podwire.emulator.cluster.components.control_plane_process import (
     PRIVATE,
     controlplane_config,
     kubeconfig,
 )
 from podwire.emulator.cluster.components.controlplane import run_controlplane
-from podwire.emulator.cluster.components.roles import node_configs
+from podwire.emulator.cluster.components.nodes import node_configs
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.state.credentials import ADMIN
-from podwire.emulator.cluster.supervisor.role_state import RoleState
+from podwire.emulator.cluster.supervisor.component_state import RoleState
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host

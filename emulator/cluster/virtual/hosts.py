@@ -9,7 +9,7 @@ import itertools
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.daemon import Node
-from podwire.emulator.cluster.components import etcd_role
+from podwire.emulator.cluster.components import etcd
 from podwire.emulator.cluster.faults.stores import MemoryStore
 from podwire.emulator.cluster.virtual.sockets import SimGuard
 from podwire.emulator.host.control.in_process import InProcess
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Coroutine
 
     from podwire.agents.node.config import NodeConfig
-    from podwire.agents.node.gathering import StartupBarrier
+    from podwire.agents.node.startup_barrier import StartupBarrier
     from podwire.agents.node.underlay_map import OnChange, UnderlayEntry
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.control.transport import ControlTransport
@@ -120,7 +120,7 @@ class Component:
 
 def etcd_host(site: Site, plan: ClusterPlan) -> Component:
     """Return the host of the plan's etcd."""
-    run = functools.partial(etcd_role.run, plan, transport=site.control)
+    run = functools.partial(etcd.run, plan, transport=site.control)
     return Component(site, "etcd", run, plan.etcd_host)
 
 

@@ -24,8 +24,8 @@ from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.kubelet.core.sandbox import create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.pod_network import ControlPlane
-from podwire.emulator.cluster.components.control_plane_role import kubeconfig
-from podwire.emulator.cluster.components.roles import node_config, node_configs, nodes_of
+from podwire.emulator.cluster.components.control_plane_process import kubeconfig
+from podwire.emulator.cluster.components.nodes import node_config, node_configs, nodes_of
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec, load_spec
 from podwire.emulator.cluster.state.credentials import CONTROLLERS
 from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host

@@ -27,7 +27,7 @@ from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.imports import import_aiohttp
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
-from podwire.emulator.cluster.components.role_table import have_ready
+from podwire.emulator.cluster.components.table import have_ready
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.cluster.supervisor.caller import expect_message
@@ -46,7 +46,7 @@ MODULES: Final = (
     "podwire.emulator.cli.main",
     "podwire.emulator.cli.lifecycle.up",
     "podwire.emulator.cluster.state.authority",
-    "podwire.emulator.cluster.components.etcd_role",
+    "podwire.emulator.cluster.components.etcd",
     "podwire.emulator.cluster.state.kubeconfig",
     "podwire.emulator.cluster.supervisor.daemon",
     "podwire.emulator.cluster.supervisor.launch",
@@ -137,9 +137,10 @@ def _import_all() -> None:
     for module in MODULES:
         importlib.import_module(module)
     from podwire.agents.apiserver.definitions import shapes
-    from podwire.emulator.cluster.components import control_plane_role, preload
+    from podwire.emulator.cluster.components import control_plane_process
+    from podwire.emulator.cluster.components import preload
 
-    control_plane_role.import_code()
+    control_plane_process.import_code()
     network.control_plane()
     preload.share_code(network)
     shapes()  # of all kinds: each control plane would read them

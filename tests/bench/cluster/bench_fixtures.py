@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import podwire
 from podwire import Cluster
 from podwire.emulator.testing.cleaning import Snapshot
-from podwire.emulator.testing.stock import Stock
+from podwire.emulator.testing.cluster_pool import Stock
 from tests.bench.trees import FIRST_RELEASE, tree
 from tests.support.processor_time import adopt_orphans, processor_s
 

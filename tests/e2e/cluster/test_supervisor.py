@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.role_state import RoleState
+    from podwire.emulator.cluster.supervisor.component_state import RoleState
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
     from podwire.emulator.host.role import RoleEnv

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.cli.main import main
-from podwire.emulator.compare.figures import Run, Setting, by_setting
+from podwire.emulator.compare.results import Run, Setting, by_setting
 from podwire.emulator.compare.text import to_csv
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_block
 from podwire.emulator.cluster.state.authority import Authority
-from podwire.emulator.cluster.state.blocks import claim_free_block
+from podwire.emulator.cluster.state.loopback_ranges import claim_free_block
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.addr import format_ip
 

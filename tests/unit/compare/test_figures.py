@@ -10,7 +10,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.compare import counters
 from podwire.emulator.compare.counters import Traffic
-from podwire.emulator.compare.figures import Run, Setting, by_setting, percentile, summarize
+from podwire.emulator.compare.results import Run, Setting, by_setting, percentile, summarize
 from podwire.emulator.compare.text import format_number, from_csv, merge, table_lines, to_csv
 
 SETTING = Setting("virtual time", 5, 0)

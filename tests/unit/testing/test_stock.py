@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pytest
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing import stock
-from podwire.emulator.testing.stock import Stock
+from podwire.emulator.testing import cluster_pool as stock
+from podwire.emulator.testing.cluster_pool import Stock
 
 if TYPE_CHECKING:
     from pathlib import Path

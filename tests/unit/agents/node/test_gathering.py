@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from podwire.agents.node.gathering import StartupBarrier
+from podwire.agents.node.startup_barrier import StartupBarrier
 
 
 async def test_the_end_waits_for_all_who_read() -> None:

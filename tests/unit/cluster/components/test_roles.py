@@ -6,7 +6,7 @@ import os
 import types
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.components import roles
+from podwire.emulator.cluster.components import nodes as roles
 
 if TYPE_CHECKING:
     import pytest

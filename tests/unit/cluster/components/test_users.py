@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.rbac.component_tokens import ComponentTokens
-from podwire.emulator.cluster.components.control_plane_role import controlplane_config
-from podwire.emulator.cluster.components.roles import node_config, nodes_of
+from podwire.emulator.cluster.components.control_plane_process import controlplane_config
+from podwire.emulator.cluster.components.nodes import node_config, nodes_of
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.state.credentials import NODE, Credentials

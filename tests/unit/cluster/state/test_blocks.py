@@ -12,8 +12,8 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec import plan
 from podwire.emulator.cluster.spec.plan import preferred_block
-from podwire.emulator.cluster.state import blocks
-from podwire.emulator.cluster.state.blocks import claim_free_block, share_block
+from podwire.emulator.cluster.state import loopback_ranges as blocks
+from podwire.emulator.cluster.state.loopback_ranges import claim_free_block, share_block
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -78,7 +78,7 @@ class RoleTable:
             self._begin()
         import_aiohttp()
         import podwire.agents.pod_network
-        import podwire.emulator.cluster.components.control_plane_role
+        import podwire.emulator.cluster.components.control_plane_process
         import podwire.emulator.kube.client.informer
         import podwire.etcd.client  # noqa: F401
 
@@ -114,19 +114,19 @@ class RoleTable:
 
     def _role(self, child: Child) -> Role:
         if child.node is not None:
-            from podwire.emulator.cluster.components.roles import added_machine
+            from podwire.emulator.cluster.components.nodes import added_machine
 
             return added_machine(self._plan, child.node)
         if child.changes is not None:
-            from podwire.emulator.cluster.components.roles import node_after_changes
+            from podwire.emulator.cluster.components.nodes import node_after_changes
 
             return node_after_changes(self._plan, child.changes, child.role)
         if child.role in self._nodes:
             return self._nodes[child.role]
         if child.role == "etcd":
-            from podwire.emulator.cluster.components import etcd_role
+            from podwire.emulator.cluster.components import etcd
 
-            return functools.partial(etcd_role.run, self._plan)
-        from podwire.emulator.cluster.components import control_plane_role
+            return functools.partial(etcd.run, self._plan)
+        from podwire.emulator.cluster.components import control_plane_process
 
-        return functools.partial(control_plane_role.run, self._plan, self._listener)
+        return functools.partial(control_plane_process.run, self._plan, self._listener)

@@ -14,7 +14,7 @@ from podwire.agents.node.config import NodeConfig, Relay
 from podwire.agents.node.daemon import run_node
 from podwire.agents.node.garbage import collect_by_need, collect_when_idle
 from podwire.agents.node.underlay_map import UnderlayEntry, expect
-from podwire.emulator.cluster.components.control_plane_role import kubeconfig
+from podwire.emulator.cluster.components.control_plane_process import kubeconfig
 from podwire.emulator.cluster.faults.stores import FileStore
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
