@@ -53,7 +53,7 @@ async def test_a_bird_that_does_not_answer_is_an_error_of_the_system(
     monkeypatch.setattr(calicoctl, "BIRD_TIMEOUT_S", 0.05)
     path = str(tmp_path / "bird.ctl")
     with pytest.raises(OSError, match="No such file"):
-        await calicoctl.ask(path, "show protocols")
+        await calicoctl.query_bird(path, "show protocols")
     done = asyncio.Event()
 
     async def silent(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -62,6 +62,6 @@ async def test_a_bird_that_does_not_answer_is_an_error_of_the_system(
 
     server = await asyncio.start_unix_server(silent, path)
     with pytest.raises(TimeoutError):
-        await calicoctl.ask(path, "show protocols")
+        await calicoctl.query_bird(path, "show protocols")
     done.set()
     server.close()
