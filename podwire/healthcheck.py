@@ -21,8 +21,8 @@ VARIABLE: Final = "PODWIRE_HEALTH"
 # A role starts in a second, or in some on a busy machine, and then answers in milliseconds.
 WAIT_S: Final = 10.0
 POLL_S: Final = 0.1
-FIRST_ANSWER: Final = b"ready"
-LATER_ANSWER: Final = b"still ready"
+FIRST_RESPONSE: Final = b"ready"
+LATER_RESPONSE: Final = b"still ready"
 # Less than the timeout of the check in compose.yaml.
 PAUSE: Final = ("sleep", "20")
 
@@ -38,7 +38,7 @@ def main() -> int:
         answer.decode() or f"not ready, or overloaded: no response within {WAIT_S:.0f} s",
         flush=True,
     )
-    if answer == LATER_ANSWER:
+    if answer == LATER_RESPONSE:
         os.execvp(PAUSE[0], PAUSE)
     return 0 if answer else 1
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from podwire import Cluster
     from podwire.emulator.testing.cleaning import Snapshot
-    from podwire.emulator.testing.cluster_pool import Stock
+    from podwire.emulator.testing.cluster_pool import ClusterPool
 
 MARKER: Final = (
     "podwire(nodes=…, network=…, …): configure this test's podwire_cluster with the arguments "
@@ -39,13 +39,13 @@ _FRAMEWORKS: Final = ("asyncio", "anyio", "trio")
 
 
 class _State:
-    """What the plugin records about one test, or (``stock``) about the whole run."""
+    """What the plugin records about one test, or (``pool``) about the whole run."""
 
     cluster: Cluster | None = None
     failed = False
     packets: Sequence[object] = ()
     next_item: pytest.Item | None = None
-    stock: Stock | None = None
+    pool: ClusterPool | None = None
 
 
 def _state(owner: pytest.Item | pytest.Config) -> _State:
@@ -114,8 +114,8 @@ def _replace_default_paths(kind_cluster: Any, program: str) -> None:
 
 def pytest_unconfigure(config: pytest.Config) -> None:
     """Wait until the last clusters have stopped."""
-    if (stock := _state(config).stock) is not None:
-        stock.close()
+    if (pool := _state(config).pool) is not None:
+        pool.close()
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -255,30 +255,30 @@ def podwire_shared(
     asyncio.run(snapshot.restore(cluster.name))
 
 
-def _stock(config: pytest.Config) -> Stock:
+def _pool(config: pytest.Config) -> ClusterPool:
     """Where the clusters of ``podwire_cluster`` come from."""
     from podwire.emulator.testing import cluster_pool
 
     state = _state(config)
-    if state.stock is None:
-        state.stock = cluster_pool.Stock()
-    return state.stock
+    if state.pool is None:
+        state.pool = cluster_pool.ClusterPool()
+    return state.pool
 
 
 def _running(request: pytest.FixtureRequest, settings: dict[str, Any]) -> Generator[Cluster]:
-    stock = _stock(request.config)
+    pool = _pool(request.config)
     outlive = bool(request.config.getoption("--podwire-keep"))
     following = _next_settings(request)
-    cluster = stock.take(settings, outlive=outlive, others_follow=following is not None)
+    cluster = pool.take(settings, outlive=outlive, others_follow=following is not None)
     _state(request.node).cluster = cluster
     if not outlive and following is not None:
-        stock.prepare(following)
+        pool.prepare(following)
     try:
         with _recorded(request, cluster):
             yield cluster
     finally:
         if not _is_kept(request):
-            stock.give_back(cluster)
+            pool.give_back(cluster)
 
 
 @contextlib.contextmanager

@@ -18,13 +18,13 @@ class FullTables:
     def __init__(self, kernel: Kernel, log: logging.Logger) -> None:
         self._clock = kernel.clock
         self._log = log
-        self._notes = RateLimitedWarnings()
+        self._warnings = RateLimitedWarnings()
         kernel.on_table_full = self._report
 
     def current(self) -> list[str]:
         """Return one line for each table that was full recently."""
-        return self._notes.current(self._clock())
+        return self._warnings.current(self._clock())
 
     def _report(self, table: str, message: str) -> None:
-        if line := self._notes.add(table, message, self._clock()):
+        if line := self._warnings.add(table, message, self._clock()):
             self._log.warning("%s", line)

@@ -50,7 +50,7 @@ class Thresholds:
             more = 4 ** min(max(0, self._in_vain - MOST_IN_VAIN), 8)
             self._set_threshold(min(LEAST_OBJECTS * more, MOST_OBJECTS), 0, 0)
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """The next work may be of another kind."""
         self._in_vain = 0
         self._set_threshold(LEAST_OBJECTS, 0, 0)
@@ -61,7 +61,7 @@ _THRESHOLDS: Final = Thresholds()
 
 def collect_by_need(*, in_large_cluster: bool = False) -> None:
     """Start collecting.  In a large cluster, a node's first objects are long-lived peer state."""
-    _THRESHOLDS.begin_anew()
+    _THRESHOLDS.reset()
     if in_large_cluster:
         gc.set_threshold(MOST_OBJECTS, 0, 0)
     gc.callbacks.append(_THRESHOLDS)
@@ -69,7 +69,7 @@ def collect_by_need(*, in_large_cluster: bool = False) -> None:
 
 def _collect_all() -> None:
     trim()
-    _THRESHOLDS.begin_anew()
+    _THRESHOLDS.reset()
 
 
 async def collect_when_idle(

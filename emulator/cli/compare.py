@@ -88,7 +88,7 @@ def run(args: argparse.Namespace) -> int:
         raise UsageError(
             "--runs 0 only draws charts: it needs --charts, and a --csv file with results"
         )
-    runs, failures = _play(jobs)
+    runs, failures = _run_jobs(jobs)
     table = by_setting(runs)
     for setting, rows in table.items():
         print("\n" + "\n".join(table_lines(setting, rows, _networks(table))))
@@ -142,7 +142,7 @@ def _jobs(args: argparse.Namespace) -> list[Job]:
     ]
 
 
-def _play(jobs: list[Job]) -> tuple[list[Run], list[Failure]]:
+def _run_jobs(jobs: list[Job]) -> tuple[list[Run], list[Failure]]:
     """Run all jobs and report the progress; return the runs in the order of the jobs."""
     from podwire.emulator.compare.runs import Failure, run_all
 

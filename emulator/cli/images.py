@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.host.oci.core.references import Reference, familiar
 from podwire.emulator.host.oci.notices import warn
 from podwire.emulator.userland.images.table import default_registry, print_all
@@ -103,12 +103,12 @@ def _unknown(name: str) -> str:
 def _store() -> ImageStore:
     from podwire.emulator.host.oci.store import ImageStore
 
-    return ImageStore(image_folder())
+    return ImageStore(image_directory())
 
 
 def _loaded() -> list[tuple[str, str]]:
     """Names and descriptions of the real images."""
-    if not image_folder().exists():
+    if not image_directory().exists():
         return []
     _warn_of_damage()
     return [
@@ -154,7 +154,7 @@ def load_archive(
 
     called = called or str(path)
     try:
-        return change(image_folder(), lambda store: load(store, path, name), names)
+        return change(image_directory(), lambda store: load(store, path, name), names)
     except ImageError as error:
         raise UsageError(f"{called}: {error}") from None
     except OSError as error:
@@ -169,7 +169,7 @@ def _pull(words: Sequence[str]) -> int:
         raise UsageError("usage: podwire images pull IMAGE…")
     for word in words:
         try:
-            found = pull_into(image_folder(), Reference.parse(word), image_folder().parent)
+            found = pull_into(image_directory(), Reference.parse(word), image_directory().parent)
         except ImageError as error:
             raise UsageError(str(error)) from None
         except OSError as error:
@@ -186,7 +186,7 @@ def _remove(words: Sequence[str]) -> int:
     for word, reference in [(each, Reference.parse(each)) for each in words]:
         remove = functools.partial(ImageStore.remove, reference=reference)
         try:
-            is_removed = change(image_folder(), remove)
+            is_removed = change(image_directory(), remove)
         except OSError as error:
             raise UsageError(f"{error.filename or word}: {error.strerror or error}") from None
         if not is_removed:

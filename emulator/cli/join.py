@@ -69,7 +69,9 @@ def _find_pod(cluster: str, name: str, namespace: str) -> str:
     return asyncio.run(ask())
 
 
-def run_in(connection: Connection, place: Joined, argv: Sequence[str], verb: str) -> ProgramEnd:
+def run_in(
+    connection: Connection, place: Joined, argv: Sequence[str], subcommand: str
+) -> ProgramEnd:
     """Run a program where ``connection`` has joined; says why it ended if its network is gone.
 
     The program's errors have the exit codes of a shell.
@@ -80,25 +82,25 @@ def run_in(connection: Connection, place: Joined, argv: Sequence[str], verb: str
         del env[name]
     if left_out:
         print(
-            f"podwire {verb}: ignoring {', '.join(sorted(left_out))}: the host's proxies are "
+            f"podwire {subcommand}: ignoring {', '.join(sorted(left_out))}: the host's proxies are "
             "unreachable from the cluster network",
             file=sys.stderr,
         )
     try:
         end = run_program(argv, env, place, connection.fileno())
     except FileNotFoundError as error:
-        return _refused(error, verb, NOT_FOUND)
+        return _exec_failed(error, subcommand, NOT_FOUND)
     except PermissionError as error:
-        return _refused(error, verb, NOT_EXECUTABLE)
+        return _exec_failed(error, subcommand, NOT_EXECUTABLE)
     except OSError as error:
         raise PodwireError(f"{error.filename}: {error.strerror}") from None
     if end.lost:
         message, _ = connection.read()
         what = f"{connection.node}, its node," if message is None else message["gone"]
-        print(f"podwire {verb}: {what} is gone", file=sys.stderr)
+        print(f"podwire {subcommand}: {what} is gone", file=sys.stderr)
     return end
 
 
-def _refused(error: OSError, verb: str, code: int) -> ProgramEnd:
-    print(f"podwire {verb}: {error.filename}: {error.strerror}", file=sys.stderr)
+def _exec_failed(error: OSError, subcommand: str, code: int) -> ProgramEnd:
+    print(f"podwire {subcommand}: {error.filename}: {error.strerror}", file=sys.stderr)
     return ProgramEnd(code)

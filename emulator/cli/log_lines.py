@@ -85,19 +85,21 @@ class _Log:
                 file.seek(self._offset)
                 data = file.read(MAX_READ)
             # A line longer than MAX_READ is split; Podwire logs none.
-            whole = data[: data.rfind(b"\n") + 1] or (data if len(data) == MAX_READ else b"")
-            if not whole:
+            complete = data[: data.rfind(b"\n") + 1] or (data if len(data) == MAX_READ else b"")
+            if not complete:
                 return
-            self._offset += len(whole)
-            yield whole.decode("utf-8", "replace")
+            self._offset += len(complete)
+            yield complete.decode("utf-8", "replace")
 
 
 class LogLines:
     """The logs in a folder, including those that appear later, or only the log of one role."""
 
-    def __init__(self, folder: Path, *, role: str | None = None, new_only: bool = False) -> None:
+    def __init__(
+        self, folder: Path, *, component: str | None = None, new_only: bool = False
+    ) -> None:
         self._folder = folder
-        self._pattern = f"{role or '*'}.log"
+        self._pattern = f"{component or '*'}.log"
         self._logs: dict[Path, _Log] = {}
         if new_only:
             with contextlib.suppress(FileNotFoundError):  # the cluster is ending already

@@ -20,7 +20,7 @@ FOLLOW_POLL_S: Final = 0.1
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "role",
+        "component",
         nargs="?",
         metavar="COMPONENT",
         help="supervisor, etcd, controlplane or a node (default: all logs, merged by time)",
@@ -44,9 +44,9 @@ def run(args: argparse.Namespace) -> int:
             f"cluster {args.name!r} has no log files: its components were started separately, and "
             "each one logs to its terminal or container"
         )
-    if args.role is not None and args.role not in known:
-        raise UsageError(f"unknown component {args.role!r} (available: {', '.join(known)})")
-    logs = LogLines(folder, role=args.role)
+    if args.component is not None and args.component not in known:
+        raise UsageError(f"unknown component {args.component!r} (available: {', '.join(known)})")
+    logs = LogLines(folder, component=args.component)
     while True:
         found = False
         for line in logs.read():

@@ -46,7 +46,7 @@ _COMMANDS: Final = ("exec", "join", "run")
 _LARGE: Final = ("up", "start")
 
 
-class Verb(Protocol):
+class Subcommand(Protocol):
     """What the module of a verb defines."""
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None: ...
@@ -56,7 +56,7 @@ class Verb(Protocol):
 
 # Verb → its one-line help.  Only the module of the verb that runs is imported, to start fast.  Pod
 # networks have verbs too, and other packages can add some.
-VERBS: Final = {
+SUBCOMMANDS: Final = {
     "up": "start a cluster",
     "down": "stop a cluster and remove its files",
     "stop": "stop a cluster and keep its files",
@@ -135,23 +135,25 @@ def _top_parser() -> tuple[_Parser, argparse._SubParsersAction[_Parser]]:
         prog="podwire",
         description="Emulate a Kubernetes cluster and its network, packet by packet, without root.",
     )
-    parser.add_argument("-V", "--version", action="store_true", help=VERBS["version"])
+    parser.add_argument("-V", "--version", action="store_true", help=SUBCOMMANDS["version"])
     return parser, parser.add_subparsers(dest="verb", metavar="SUBCOMMAND")
 
 
-def _add_verb(commands: argparse._SubParsersAction[_Parser], name: str, verb: Verb | None) -> None:
-    """Add a built-in subcommand; without ``verb``, only its name and its one-line help."""
-    text = VERBS[name]
+def _add_subcommand(
+    commands: argparse._SubParsersAction[_Parser], name: str, subcommand: Subcommand | None
+) -> None:
+    """Add a built-in subcommand; without ``subcommand``, only its name and its one-line help."""
+    text = SUBCOMMANDS[name]
     sub = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
-    if verb is not None:
-        verb.add_arguments(sub)
+    if subcommand is not None:
+        subcommand.add_arguments(sub)
 
 
 def complete_parser() -> argparse.ArgumentParser:
     """Return a parser with the arguments of all built-in subcommands, for the CLI reference."""
     parser, commands = _top_parser()
-    for name in VERBS:
-        _add_verb(commands, name, _load(name, None))
+    for name in SUBCOMMANDS:
+        _add_subcommand(commands, name, _load(name, None))
     return parser
 
 
@@ -166,20 +168,20 @@ def _run(arguments: list[str]) -> int:
         arguments = ["version", *arguments[1:]]
     chosen = next((word for word in arguments if not word.startswith("-")), None)
     with interrupts_deferred():
-        verb = None if chosen is None else _load(chosen, arguments)
-    if verb is None and chosen is not None:
+        subcommand = None if chosen is None else _load(chosen, arguments)
+    if subcommand is None and chosen is not None:
         parser.error(_explain_unknown(chosen, arguments))
     # The help and some errors list all verbs.  Otherwise the parsers of the others are left out:
     # making them would take longer than many a verb.
-    is_alone = verb is not None and arguments[0] == chosen
-    for name in VERBS:
+    is_alone = subcommand is not None and arguments[0] == chosen
+    for name in SUBCOMMANDS:
         if name == chosen or not is_alone:
-            _add_verb(commands, name, verb if name == chosen else None)
-    if chosen is not None and chosen not in VERBS and verb is not None:
-        verb.add_arguments(commands.add_parser(chosen))
+            _add_subcommand(commands, name, subcommand if name == chosen else None)
+    if chosen is not None and chosen not in SUBCOMMANDS and subcommand is not None:
+        subcommand.add_arguments(commands.add_parser(chosen))
     elif not is_alone:
         for name, text in networks.verbs_of_packages().items():
-            if name not in VERBS:
+            if name not in SUBCOMMANDS:
                 commands.add_parser(name, help=text)
     command: list[str] = []
     if chosen == "kubectl" and is_alone:
@@ -204,12 +206,12 @@ def _run(arguments: list[str]) -> int:
     if command:
         before = args.argv[:-1]
         args.argv = [*before, "--", *command] if before else command
-    if args.verb is None or verb is None:
+    if args.verb is None or subcommand is None:
         parser.print_help(sys.stderr)
         return 2
     if chosen != "doctor":  # which reports it among its findings
         check_variable()
-    return verb.run(args)
+    return subcommand.run(args)
 
 
 def _explain_unknown(name: str, arguments: list[str]) -> str:
@@ -220,7 +222,7 @@ def _explain_unknown(name: str, arguments: list[str]) -> str:
         )
     from difflib import get_close_matches
 
-    known = (*VERBS, *networks.verbs_of_packages())
+    known = (*SUBCOMMANDS, *networks.verbs_of_packages())
     close = get_close_matches(name, known, n=1)
     return f"unknown subcommand '{name}'" + (f"; did you mean '{close[0]}'?" if close else "")
 
@@ -230,25 +232,25 @@ def module_of(name: str) -> str:
     return f"podwire.emulator.cli.{_MODULES.get(name, name)}"
 
 
-def _load(name: str, arguments: list[str] | None) -> Verb | None:
+def _load(name: str, arguments: list[str] | None) -> Subcommand | None:
     """The verb of that name, or None; ``arguments`` is None if it is not going to run."""
-    if name in VERBS and name not in networks.VERBS:
+    if name in SUBCOMMANDS and name not in networks.VERBS:
         module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:
-            return cast("Verb", importlib.import_module(module))
+            return cast("Subcommand", importlib.import_module(module))
         from podwire.emulator.base.cpython.interned_strings import intern_cached_strings
 
         intern_cached_strings((*arguments, networks.DEFAULT))
 
-        verb = importlib.import_module(module)
+        subcommand = importlib.import_module(module)
         gc.freeze()  # or the first collection would look at all of it
-        return cast("Verb", verb)
+        return cast("Subcommand", subcommand)
     plugin = networks.find_verb(name)
     if plugin is None:
         return None
-    from podwire.emulator.cli.plugin_subcommand import PluginVerb
+    from podwire.emulator.cli.plugin_subcommand import PluginSubcommand
 
-    return PluginVerb(plugin)
+    return PluginSubcommand(plugin)
 
 
 if __name__ == "__main__":

@@ -12,18 +12,18 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network import Verb
 
 
-class PluginVerb:
+class PluginSubcommand:
     """Adds the option ``--name`` to a verb, and passes it the cluster of that name."""
 
-    def __init__(self, verb: Verb) -> None:
-        self._verb = verb
+    def __init__(self, subcommand: Verb) -> None:
+        self._subcommand = subcommand
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         add_name_option(parser)
-        self._verb.add_arguments(parser)
+        self._subcommand.add_arguments(parser)
 
     def run(self, args: argparse.Namespace) -> int:
-        return run_async(self._verb.run(args, _Cluster(args)))
+        return run_async(self._subcommand.run(args, _Cluster(args)))
 
 
 class _Cluster:

@@ -156,7 +156,7 @@ class _Session:
         """Whether the command that asked for a line has ended: the shell wants something else."""
         return self._for_command and not self._prompts.empty()
 
-    def _ask(self, wanted: str | EditRequest | int | BaseException) -> None:
+    def _request(self, wanted: str | EditRequest | int | BaseException) -> None:
         """Called in the session's thread: hand the main thread what it must do next."""
         self._prompts.put(wanted)
         if self._for_command:
@@ -214,9 +214,9 @@ class _Session:
         try:
             with contextlib.closing(self._loop):
                 code = self._loop.run_until_complete(self._run_shell())
-            self._ask(code)
+            self._request(code)
         except Exception as error:  # raised again in the main thread
-            self._ask(error)
+            self._request(error)
 
     async def _run_shell(self) -> int:
         async def feed() -> AsyncIterator[ExecInput]:
@@ -230,9 +230,9 @@ class _Session:
             async with contextlib.aclosing(stream):
                 async for item in stream:
                     if "prompt" in item:
-                        self._ask(item["prompt"])
+                        self._request(item["prompt"])
                     elif "edit" in item:
-                        self._ask(item)
+                        self._request(item)
                     elif "exit" in item:
                         code = item["exit"]
                     elif "fd" in item:

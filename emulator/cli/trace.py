@@ -84,5 +84,5 @@ async def _run(args: argparse.Namespace) -> int:
 def _as_json(traced: Traced) -> str:
     """``{"probe", "steps", "answer"}``; each step also names its pod, "" outside of pods."""
     shown = {key: value for key, value in traced.probe.items() if key != "token"}
-    told = [{**step, "pod": traced.pods.get(step["netns"], "")} for step in traced.steps]
-    return json.dumps({"probe": shown, "steps": told, "answer": traced.answer}, indent=2)
+    steps = [{**step, "pod": traced.pods.get(step["netns"], "")} for step in traced.steps]
+    return json.dumps({"probe": shown, "steps": steps, "answer": traced.answer}, indent=2)

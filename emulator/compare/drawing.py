@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.compare.charts import Bar, bar_chart, line_chart
-from podwire.emulator.compare.scenario import FIGURES
+from podwire.emulator.compare.scenario import METRICS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -23,10 +23,10 @@ def charts(table: Table, networks: Sequence[str]) -> dict[str, str]:
     found = {}
     plain = [setting for setting in table if not setting.loss_percent] or [*table]
     if plain:
-        best = max(plain, key=lambda setting: _told(table[setting]))
+        best = max(plain, key=lambda setting: _count_known(table[setting]))
         rows = table[best]
         groups = {
-            FIGURES[name].title: {each: _bar(figure) for each, figure in rows[name].items()}
+            METRICS[name].title: {each: _bar(figure) for each, figure in rows[name].items()}
             for name in TIMES
             if name in rows
         }
@@ -35,20 +35,20 @@ def charts(table: Table, networks: Sequence[str]) -> dict[str, str]:
         )
         lossy = _of_loss(table, best)
         if len(lossy) > 1:
-            title = f"{FIGURES['block'].title}, {best.nodes} nodes: median, whisker to p99"
+            title = f"{METRICS['block'].title}, {best.nodes} nodes: median, whisker to p99"
             found["loss.svg"] = bar_chart(title, "seconds", lossy, networks)
     for name, unit in GROWING.items():
         lines = _over_nodes(table, name, networks)
         if any(len(line) > 1 for line in lines.values()):
-            title = f"{FIGURES[name].title}, by cluster size: median"
+            title = f"{METRICS[name].title}, by cluster size: median"
             found[f"nodes-{name}.svg"] = line_chart(title, unit, "nodes", lines, networks)
     return found
 
 
-def _told(rows: Mapping[str, Mapping[str, Figure]]) -> int:
+def _count_known(rows: Mapping[str, Mapping[str, Figure]]) -> int:
     """How many times are known, not only that they are longer than somebody waited."""
-    figures = [figure for name in TIMES for figure in rows.get(name, {}).values()]
-    return sum(not math.isinf(figure.median) for figure in figures)
+    results = [figure for name in TIMES for figure in rows.get(name, {}).values()]
+    return sum(not math.isinf(figure.median) for figure in results)
 
 
 def _bar(figure: Figure) -> Bar:

@@ -8,7 +8,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
-from podwire.emulator.compare.scenario import FIGURES
+from podwire.emulator.compare.scenario import METRICS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -81,7 +81,7 @@ def by_setting(runs: Iterable[Run]) -> Table:
             values[key] += some
             limits[key] = run.limits.get(name, math.inf)
     table: Table = {}
-    for name in FIGURES:
+    for name in METRICS:
         for key, some in values.items():
             setting, figure, network = key
             if figure == name and some:

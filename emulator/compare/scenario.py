@@ -27,7 +27,7 @@ class Quantity:
     unit: str
 
 
-FIGURES: Final = {
+METRICS: Final = {
     "join": Quantity("node start: pod reachable", "s"),
     "block": Quantity("new subnet: pod reachable", "s"),
     "withdrawn": Quantity("subnet withdrawal: routes removed", "s"),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.compare.results import Figure, Setting
-from podwire.emulator.compare.scenario import FIGURES
+from podwire.emulator.compare.scenario import METRICS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -65,7 +65,7 @@ def table_lines(
     """A table of one setting, a column for each network."""
     lines = [["", *networks]]
     for name, row in rows.items():
-        about = FIGURES[name]
+        about = METRICS[name]
         cells = [format_figure(row[each]) if each in row else "-" for each in networks]
         lines.append([f"{about.title}, {about.unit}".rstrip(", "), *cells])
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
@@ -105,7 +105,7 @@ def merge(old: Table, new: Table) -> Table:
     """Both tables; where both have a figure, the new one."""
     merged: Table = {}
     for setting in sorted({**old, **new}):
-        for name in FIGURES:
+        for name in METRICS:
             row = {
                 network: figure
                 for table in (old, new)
@@ -132,7 +132,7 @@ def to_csv(table: Table) -> str:
                         setting.loss_percent,
                         setting.clock,
                         name,
-                        FIGURES[name].unit,
+                        METRICS[name].unit,
                         *("" if math.isinf(value) else f"{value:.6g}" for value in numbers),
                         figure.samples,
                         figure.missed,

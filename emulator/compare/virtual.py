@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, cast
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.faults.injector import Injector
-from podwire.emulator.cluster.supervisor.component_state import RoleState
+from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.simulated import start_nodes
@@ -96,7 +96,7 @@ class _NetworkNodes(Machines):
         self.by_name.update({node.name: node for node in nodes})
         self._site, plan = nodes[0].site, nodes[0].plan
         self.transport = self._site.control
-        states = {name: RoleState(name) for name in ("etcd", "controlplane", *self.by_name)}
+        states = {name: ComponentState(name) for name in ("etcd", "controlplane", *self.by_name)}
         self._initial = status_document(plan, states, plan.topology, None, is_up=True)
 
     async def stop(self) -> None:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 # Names in a note; more would hide the error.
 MAX_NAMES: Final = 10
 # An API server that is down must not delay the error.
-ANSWER_S: Final = 2.0
+RESPONSE_TIMEOUT_S: Final = 2.0
 
 
 @contextlib.asynccontextmanager
@@ -29,7 +29,7 @@ async def advised(objects: Objects, namespace: str) -> AsyncGenerator[None]:
         yield
     except ApiError as error:
         with contextlib.suppress(PodwireError, OSError, TimeoutError):
-            async with asyncio.timeout(ANSWER_S):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 if note := await _advice(error, objects, namespace):
                     error.add_note(note)
         raise
@@ -64,7 +64,7 @@ async def state_of_pods(objects: Objects, workload: Mapping[str, Any]) -> str:
         return ""
     text = ",".join(f"{key}={value}" for key, value in labels.items())
     with contextlib.suppress(PodwireError, OSError, TimeoutError):
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             namespace = workload["metadata"]["namespace"]
             listed = await objects.client.list(PODS, namespace, label_selector=text)
             for pod in listed.items:

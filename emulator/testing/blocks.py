@@ -51,15 +51,15 @@ class Block(AbstractAsyncContextManager[T]):
     if not TYPE_CHECKING:  # type checkers refuse these by themselves
 
         def __await__(self) -> NoReturn:
-            self._refuse()
+            self._reject()
 
         def __enter__(self) -> NoReturn:
-            self._refuse()
+            self._reject()
 
         def __exit__(self, *_: object) -> None:
             """Python asks for it before it calls ``__enter__``."""
 
-        def _refuse(self) -> NoReturn:
+        def _reject(self) -> NoReturn:
             self._is_used = True
             raise TypeError(self._hint)
 
@@ -91,10 +91,10 @@ def fault(
     return made
 
 
-def refuse_plain_with(what: str) -> Any:
+def reject_plain_with(what: str) -> Any:
     """An ``__enter__`` for classes that only ``async with`` takes."""
 
-    def refuse(_: object, *__: object) -> NoReturn:
+    def reject(_: object, *__: object) -> NoReturn:
         raise TypeError(what)
 
-    return refuse
+    return reject

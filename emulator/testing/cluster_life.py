@@ -12,7 +12,7 @@ from podwire.emulator.base.files.textfile import read_text_file
 from podwire.emulator.cluster.spec.fields import TOP, Fields
 from podwire.emulator.cluster.spec.zones import read_zones
 from podwire.emulator.testing.backends.processes import Processes
-from podwire.emulator.testing.blocks import refuse_plain_with
+from podwire.emulator.testing.blocks import reject_plain_with
 from podwire.emulator.testing.connection import Connection
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ class ClusterLife:
             await self._machines.stop()
 
     if not TYPE_CHECKING:
-        __enter__ = refuse_plain_with(
+        __enter__ = reject_plain_with(
             "use 'async with podwire.Cluster(…)', or 'with podwire.SyncCluster(…)'"
         )
 

@@ -39,7 +39,7 @@ class _Circumstances(NamedTuple):
         return cls(dict(settings), os.getcwd(), environment, changed_ns)
 
 
-class Stock:
+class ClusterPool:
     """Gives out clusters, and takes them back."""
 
     def __init__(self) -> None:

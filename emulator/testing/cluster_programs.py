@@ -21,7 +21,7 @@ from podwire.emulator.testing.advice import advised
 from podwire.emulator.testing.backends.processes import Processes
 from podwire.emulator.testing.blocks import block
 from podwire.emulator.testing.cluster_objects import TIMEOUT_S, ClusterObjects
-from podwire.emulator.testing.serving.host_access import open_way
+from podwire.emulator.testing.serving.host_access import open_forwarder
 from podwire.emulator.testing.serving.joined import joined, until_listening
 from podwire.emulator.testing.serving.programs import serving
 from podwire.emulator.testing.watching import time_limit, until_served
@@ -212,7 +212,7 @@ class ClusterPrograms(ClusterObjects):
         assert self._connection is not None
         servers, key = self._connection.servers, (str(address), int(chosen["port"]))
         if key not in servers:
-            servers[key] = await open_way(self._machines.host_network(), *key)
+            servers[key] = await open_forwarder(self._machines.host_network(), *key)
         scheme = "https" if 443 in (chosen["port"], chosen.get("targetPort")) else "http"
         return f"{scheme}://127.0.0.1:{servers[key].sockets[0].getsockname()[1]}"
 

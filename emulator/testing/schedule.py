@@ -88,7 +88,7 @@ async def keep_schedule(cluster: ClusterFaults, entries: list[Entry]) -> AsyncGe
     """Begin and end the faults while the block runs; what fails in one is raised at its end."""
     over = asyncio.Event()
 
-    async def play(entry: Entry) -> None:
+    async def run_entry(entry: Entry) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(entry.at_s):
                 await over.wait()
@@ -101,7 +101,7 @@ async def keep_schedule(cluster: ClusterFaults, entries: list[Entry]) -> AsyncGe
     with single_error():
         async with asyncio.TaskGroup() as group:
             for entry in entries:
-                group.create_task(play(entry), name=f"schedule.{entry.fault}")
+                group.create_task(run_entry(entry), name=f"schedule.{entry.fault}")
             try:
                 yield
             finally:

@@ -107,8 +107,8 @@ def describe_state(obj: Mapping[str, Any]) -> str:
         if each.get("message") and each.get("status") != "True"
     ]
     kind, name = str(obj.get("kind")).lower(), (obj.get("metadata") or {}).get("name")
-    told = "; ".join(dict.fromkeys(found)) or str(dict(status))
-    return f"{told} (kubectl describe {kind} {name})"
+    summary = "; ".join(dict.fromkeys(found)) or str(dict(status))
+    return f"{summary} (kubectl describe {kind} {name})"
 
 
 def containers_that_wait(status: Mapping[str, Any]) -> list[str]:

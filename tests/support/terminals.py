@@ -10,7 +10,7 @@ import socket
 import subprocess
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.spec.plan import LAST_BLOCK, claim_address, preferred_block
+from podwire.emulator.cluster.spec.plan import LAST_RANGE, claim_address, preferred_range
 from tests.support.harness import WARM_PODWIRE
 
 if TYPE_CHECKING:
@@ -80,10 +80,10 @@ def name_with_free_block(prefix: str) -> str:
 
     Components that are started one by one cannot move to another range, as ``podwire up`` does.
     """
-    for number in range(LAST_BLOCK):
+    for number in range(LAST_RANGE):
         name = f"{prefix}{os.getpid()}-{number}"
         with socket.socket(type=socket.SOCK_DGRAM) as claim, contextlib.suppress(OSError):
-            claim.bind(claim_address(preferred_block(name)))
+            claim.bind(claim_address(preferred_range(name)))
             return name
     raise AssertionError("no free loopback range")
 

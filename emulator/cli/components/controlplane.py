@@ -52,10 +52,10 @@ def run(args: argparse.Namespace) -> int:
         if credentials.ca_expired_at is not None:
             print(renewal_note(credentials.ca_expired_at), flush=True)
 
-        async def role(env: RoleEnv) -> None:
+        async def component(env: RoleEnv) -> None:
             await _serve(plan, config, env)
 
-        return run_in_terminal(role, "controlplane", directory)
+        return run_in_terminal(component, "controlplane", directory)
 
 
 async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) -> None:

@@ -74,10 +74,10 @@ def run(args: argparse.Namespace) -> int:
     if args.command:
         return _snapshot(args.command, options, skip="skip-hash-check" in given)
     # Not with foreground.run_in_terminal: importing what it needs would double the start time.
-    from podwire.emulator.cluster.supervisor.process import run_role
+    from podwire.emulator.cluster.supervisor.process import run_component
     from podwire.emulator.host.sockets.health import answering_health_checks
 
-    return run_role(
+    return run_component(
         answering_health_checks(functools.partial(_serve, options, "open" in given)),
         name="etcd",
         on_ready=lambda _: None,

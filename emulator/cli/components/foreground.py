@@ -18,11 +18,11 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
 from podwire.emulator.cli.lifecycle.up import add_open_option, name_file_in_errors, read_file
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan, preferred_block
+from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
 from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S
-from podwire.emulator.cluster.supervisor.process import run_role
+from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.host.sockets.health import answering_health_checks
 from podwire.emulator.net.addr import is_port, parse_ip
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.process import Role
+    from podwire.emulator.cluster.supervisor.process import Component
     from podwire.emulator.host.role import RoleEnv
 
 DEFAULT_ETCD: Final = "http://127.0.0.1:2379"
@@ -84,7 +84,7 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
             etcd_access=access,
             is_open=args.open,
         )
-    plan = make_plan(spec, cluster_directory(spec.name), preferred_block(spec.name))
+    plan = make_plan(spec, cluster_directory(spec.name), preferred_range(spec.name))
     if args.server is not None:
         host, port = _server(args.server, plan.api_port)
         plan = dataclasses.replace(plan, api_host=host, api_port=port)
@@ -93,9 +93,9 @@ def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
 
 @contextlib.contextmanager
 def join_cluster(
-    plan: ClusterPlan, role: str, *hosts: str
+    plan: ClusterPlan, component: str, *hosts: str
 ) -> Iterator[tuple[ClusterPlan, ClusterDirectory]]:
-    """Lock the cluster's directory for ``role``; other single roles of the cluster may hold it too.
+    """Lock the cluster's directory for ``component``; its other components may hold it too.
 
     Also locks the cluster's block of loopback addresses in the same way if one of ``hosts``, the
     addresses this role uses, is in it.  Yields the plan with the folder of the control sockets.
@@ -103,9 +103,9 @@ def join_cluster(
     """
     directory = ClusterDirectory(plan.spec.name)
     try:
-        directory.join([role, *plan.spec.roles()])
+        directory.join([component, *plan.spec.components()])
         if any(map(plan.has_address, hosts)):
-            directory.share_block(plan.block)
+            directory.share_range(plan.loopback_range)
         yield dataclasses.replace(plan, sockets=directory.sockets), directory
     finally:
         directory.leave()
@@ -142,7 +142,7 @@ def check_ip(flag: str, text: str) -> str:
     return text
 
 
-def run_in_terminal(role: Role, name: str, directory: ClusterDirectory) -> int:
+def run_in_terminal(component: Component, name: str, directory: ClusterDirectory) -> int:
     """Run a role until Ctrl-C or until its directory is removed; its log goes to stderr."""
 
     def failed(error: str) -> None:
@@ -151,11 +151,13 @@ def run_in_terminal(role: Role, name: str, directory: ClusterDirectory) -> int:
     async def run(env: RoleEnv) -> None:
         async with asyncio.TaskGroup() as group:
             watch = group.create_task(_check_directory(directory), name="directory")
-            await role(env)
+            await component(env)
             watch.cancel()
 
-    role_with_health = answering_health_checks(run)
-    return run_role(role_with_health, name=name, on_ready=lambda _: None, on_failed=failed)
+    component_with_health = answering_health_checks(run)
+    return run_component(
+        component_with_health, name=name, on_ready=lambda _: None, on_failed=failed
+    )
 
 
 async def _check_directory(directory: ClusterDirectory) -> None:

@@ -17,7 +17,7 @@ from podwire.emulator.cli.components.foreground import (
     run_in_terminal,
 )
 from podwire.emulator.cli.components.host_identity import address_towards, host_name
-from podwire.emulator.cluster.client.status import ANSWER_TIMEOUT_S
+from podwire.emulator.cluster.client.status import RESPONSE_TIMEOUT_S
 from podwire.emulator.cluster.spec.cluster_file import NodeSpec, check_node_name
 from podwire.emulator.host.control.client import ServerClient
 from podwire.emulator.net.addr import IP_MAX, format_ip, is_multicast, parse_ip
@@ -66,10 +66,10 @@ def run(args: argparse.Namespace) -> int:
     plan = replace(plan, nodes=all_nodes(plan, node))
     with join_cluster(plan, node.spec.name, node.host, plan.api_host) as (plan, directory):
 
-        async def role(env: RoleEnv) -> None:
+        async def component(env: RoleEnv) -> None:
             await _join(plan, node, args.wait, env)
 
-        return run_in_terminal(role, node.spec.name, directory)
+        return run_in_terminal(component, node.spec.name, directory)
 
 
 def place(plan: ClusterPlan, args: argparse.Namespace) -> NodePlan:
@@ -182,7 +182,7 @@ async def check_network(plan: ClusterPlan) -> None:
     """
     try:
         async with (
-            asyncio.timeout(ANSWER_TIMEOUT_S),
+            asyncio.timeout(RESPONSE_TIMEOUT_S),
             ServerClient(plan.socket("controlplane")) as client,
         ):
             theirs = (await client.status()).get("network")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def create(args: argparse.Namespace, say: Callable[[str], None]) -> str:
+def create(args: argparse.Namespace, log: Callable[[str], None]) -> str:
     """Start the cluster that ``kind create cluster`` describes; returns its name.
 
     Raises UsageError for a configuration that kind rejects or that cannot be emulated.
@@ -42,17 +42,17 @@ def create(args: argparse.Namespace, say: Callable[[str], None]) -> str:
         spec = request.spec()
     _check_name_is_free(spec.name, args.kubeconfig)
     kubeconfig.check(kubeconfig.target(args.kubeconfig), spec.name)
-    say(f'Creating cluster "{spec.name}" ...')
+    log(f'Creating cluster "{spec.name}" ...')
     image = [f"--image {args.image}: {ONE_VERSION}"] if args.image else []
     for line in (*translation.warnings, *image, *translation.chosen):
-        say(f" • {line}")
+        log(f" • {line}")
     options = argparse.Namespace(ttl=None, with_parent=False)
     with contextlib.redirect_stdout(io.StringIO()):  # kind says other things
         # Not fresh: a cluster that was stored since the check above must not be wiped either.
         code = up.run_cluster(request, spec, options, time.monotonic(), fresh=False, detach=True)
     if code:
         raise PodwireError(f"failed to create cluster {spec.name!r} (exit code {code})")
-    say(" ✓ 1 node is ready" if len(spec.nodes) == 1 else f" ✓ {len(spec.nodes)} nodes are ready")
+    log(" ✓ 1 node is ready" if len(spec.nodes) == 1 else f" ✓ {len(spec.nodes)} nodes are ready")
     return spec.name
 
 

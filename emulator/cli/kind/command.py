@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-def say(args: argparse.Namespace, text: str) -> None:
+def log(args: argparse.Namespace, text: str) -> None:
     """Print a line of progress, where kind prints it."""
     if not args.quiet:
         print(text, file=sys.stderr, flush=True)
@@ -44,19 +44,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add kind's verbs."""
     _add_common(parser)
     parser.set_defaults(quiet=False, verbosity=0)
-    verbs = parser.add_subparsers(metavar="SUBCOMMAND", required=True)
-    _add_create(verbs)
-    _add_delete(verbs)
-    _add_get(verbs)
-    _add_export(verbs)
-    _add_load(verbs)
-    _add(verbs, "version", "print the version", _version)
+    subcommands = parser.add_subparsers(metavar="SUBCOMMAND", required=True)
+    _add_create(subcommands)
+    _add_delete(subcommands)
+    _add_get(subcommands)
+    _add_export(subcommands)
+    _add_load(subcommands)
+    _add(subcommands, "version", "print the version", _version)
 
 
 def run(args: argparse.Namespace) -> int:
     """Run the chosen verb."""
     if args.verbosity > 0:
-        say(args, "--verbosity: not emulated; see 'podwire logs' for details")
+        log(args, "--verbosity: not emulated; see 'podwire logs' for details")
     code: int = args.run_kind(args)
     return code
 
@@ -80,13 +80,13 @@ def _duration(text: str) -> str:
 
 
 def _add(
-    verbs: argparse._SubParsersAction[argparse.ArgumentParser],
+    subcommands: argparse._SubParsersAction[argparse.ArgumentParser],
     name: str,
     text: str,
     function: Callable[[argparse.Namespace], int],
     *aliases: str,
 ) -> argparse.ArgumentParser:
-    parser = verbs.add_parser(name, help=text, aliases=aliases)
+    parser = subcommands.add_parser(name, help=text, aliases=aliases)
     _add_common(parser)
     parser.set_defaults(run_kind=function)
     return parser
@@ -103,9 +103,9 @@ def _add_name(parser: argparse.ArgumentParser) -> None:
 
 
 def _group(
-    verbs: argparse._SubParsersAction[argparse.ArgumentParser], name: str, text: str
+    subcommands: argparse._SubParsersAction[argparse.ArgumentParser], name: str, text: str
 ) -> argparse._SubParsersAction[argparse.ArgumentParser]:
-    parser = verbs.add_parser(name, help=text)
+    parser = subcommands.add_parser(name, help=text)
     _add_common(parser)
     return parser.add_subparsers(metavar="WHAT", required=True)
 
@@ -113,8 +113,8 @@ def _group(
 # -- create and delete -----------------------------------------------------------------------------
 
 
-def _add_create(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    group = _group(verbs, "create", "create a cluster")
+def _add_create(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    group = _group(subcommands, "create", "create a cluster")
     parser = _add(group, "cluster", "create a cluster", _create)
     parser.add_argument(
         "-n",
@@ -151,20 +151,20 @@ def _add_create(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
 
 
 def _create(args: argparse.Namespace) -> int:
-    name = clusters.create(args, lambda text: say(args, text))
+    name = clusters.create(args, lambda text: log(args, text))
     path = kubeconfig.target(args.kubeconfig)
     context = kubeconfig.add(path, name, cluster_directory(name) / "kubeconfig")
-    say(args, f'Set kubectl context to "{context}"')
+    log(args, f'Set kubectl context to "{context}"')
     where = f" --kubeconfig {shlex.quote(str(path))}" if args.kubeconfig else ""
-    say(
+    log(
         args,
         f"You can now use your cluster with:\n\nkubectl cluster-info --context {context}{where}",
     )
     return 0
 
 
-def _add_delete(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    group = _group(verbs, "delete", "delete clusters")
+def _add_delete(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    group = _group(subcommands, "delete", "delete clusters")
     one = _add(group, "cluster", "delete a cluster", _delete_one)
     _add_name(one)
     several = _add(group, "clusters", "delete several clusters", _delete_several)
@@ -181,7 +181,7 @@ def _add_delete(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> N
 
 
 def _delete_one(args: argparse.Namespace) -> int:
-    say(args, f'Deleting cluster "{args.name}" ...')
+    log(args, f'Deleting cluster "{args.name}" ...')
     _delete(args, args.name)
     return 0
 
@@ -196,7 +196,7 @@ def _delete_several(args: argparse.Namespace) -> int:
                 deleted.append(name)
         except PodwireError as error:
             errors.append(f'failed to delete cluster "{name}": {error}')
-    say(args, f"Deleted clusters: {_quoted(deleted)}")
+    log(args, f"Deleted clusters: {_quoted(deleted)}")
     if errors:
         raise PodwireError("\n".join(errors))
     return 0
@@ -207,12 +207,12 @@ def _delete(args: argparse.Namespace, name: str) -> bool:
     if name in _clusters(args):
         nodes = clusters.nodes_of(name)
         clusters.delete(name)
-        say(args, f"Deleted nodes: {_quoted(nodes)}")
+        log(args, f"Deleted nodes: {_quoted(nodes)}")
     elif _is_foreign(name):
-        say(args, f"{_not_ours(name)} and is left alone; 'podwire down --name {name}' removes it")
+        log(args, f"{_not_ours(name)} and is left alone; 'podwire down --name {name}' removes it")
         return False
     for path in kubeconfig.remove(kubeconfig.paths(args.kubeconfig), name):
-        say(args, f'Kept the entries "kind-{name}" in {path}: Podwire did not write them')
+        log(args, f'Kept the entries "kind-{name}" in {path}: Podwire did not write them')
     return True
 
 
@@ -250,8 +250,8 @@ def _quoted(names: list[str]) -> str:
 # -- get and export --------------------------------------------------------------------------------
 
 
-def _add_get(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    group = _group(verbs, "get", "list clusters or nodes, or print a kubeconfig")
+def _add_get(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    group = _group(subcommands, "get", "list clusters or nodes, or print a kubeconfig")
     _add(group, "clusters", "list the clusters", _get_clusters)
     nodes = _add(group, "nodes", "list the nodes of a cluster", _get_nodes)
     _add_name(nodes)
@@ -270,7 +270,7 @@ def _add_get(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def _get_clusters(args: argparse.Namespace) -> int:
     names = _clusters(args)
     if not names:
-        say(args, "No kind clusters found.")
+        log(args, "No kind clusters found.")
     for name in names:
         print(name)
     return 0
@@ -281,7 +281,7 @@ def _get_nodes(args: argparse.Namespace) -> int:
     nodes = [node for name in wanted for node in clusters.nodes_of(name)]
     if not nodes:
         which = "for any cluster" if args.all_clusters else f'found for cluster "{args.name}"'
-        say(args, f"No kind nodes {which}.")
+        log(args, f"No kind nodes {which}.")
     for node in nodes:
         print(node)
     return 0
@@ -294,8 +294,8 @@ def _get_kubeconfig(args: argparse.Namespace) -> int:
     return 0
 
 
-def _add_export(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    group = _group(verbs, "export", "export the kubeconfig or the logs")
+def _add_export(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    group = _group(subcommands, "export", "export the kubeconfig or the logs")
     config = _add(group, "kubeconfig", "add the cluster to a kubeconfig", _export_kubeconfig)
     _add_name(config)
     config.add_argument(
@@ -322,14 +322,14 @@ def _export_kubeconfig(args: argparse.Namespace) -> int:
     path = kubeconfig.target(args.kubeconfig)
     source = _directory(args) / "kubeconfig"
     context = kubeconfig.add(path, args.name, source, internal=args.internal)
-    say(args, f'Set kubectl context to "{context}"')
+    log(args, f'Set kubectl context to "{context}"')
     return 0
 
 
 def _export_logs(args: argparse.Namespace) -> int:
     source = _directory(args) / "logs"
     folder = Path(args.folder or tempfile.mkdtemp(prefix="kind-"))
-    say(args, f'Exporting logs for cluster "{args.name}" to:')
+    log(args, f'Exporting logs for cluster "{args.name}" to:')
     export_logs(source, folder)
     print(folder)
     return 0
@@ -338,8 +338,8 @@ def _export_logs(args: argparse.Namespace) -> int:
 # -- load ------------------------------------------------------------------------------------------
 
 
-def _add_load(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
-    group = _group(verbs, "load", "load images")
+def _add_load(subcommands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    group = _group(subcommands, "load", "load images")
     images = _add(
         group, "docker-image", "load images from the local Docker or Podman", _load_images
     )
@@ -366,13 +366,13 @@ def _destination(args: argparse.Namespace) -> Destination:
 
 def _load_images(args: argparse.Namespace) -> int:
     for line in load_images(_destination(args), args.images):
-        say(args, line)
+        log(args, line)
     return 0
 
 
 def _load_archive(args: argparse.Namespace) -> int:
     for line in load_image_archive(_destination(args), Path(args.archive)):
-        say(args, line)
+        log(args, line)
     return 0
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.images import is_built_in, load_archive
-from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.cluster.state.stored import read_record
 from podwire.emulator.host.oci.core.references import Reference, familiar
 from podwire.emulator.host.oci.node_images import node_names
@@ -53,7 +53,7 @@ def release_layers() -> None:
     from podwire.emulator.host.oci.store import ImageStore, change
 
     with contextlib.suppress(OSError):  # the next change of the store tries again
-        change(image_folder(), ImageStore.collect)
+        change(image_directory(), ImageStore.collect)
 
 
 def can_be_real() -> bool:
@@ -102,7 +102,7 @@ def _copy(references: Sequence[Reference], source: Path | None, nodes: Sequence[
 
     try:
         if nodes:
-            change(image_folder(), lambda store: store.copy(references, nodes), source)
+            change(image_directory(), lambda store: store.copy(references, nodes), source)
     except (ImageError, OSError) as error:
         raise UsageError(f"cannot load the images into the nodes: {error}") from None
 
@@ -136,12 +136,12 @@ def _load_from_engine(to: Destination, name: str) -> bool:
 
     reference, first = Reference.parse(name), next(iter(to.names), None)
     try:
-        is_loaded = load_from_engine(image_folder(), reference, first)
+        is_loaded = load_from_engine(image_directory(), reference, first)
     except ImageError as error:
         raise UsageError(str(error)) from None
     if is_loaded:
         _copy([reference], first, to.names[1:])
-    elif ImageStore(image_folder()).find(reference) is not None:
+    elif ImageStore(image_directory()).find(reference) is not None:
         _copy([reference], None, to.names)
     else:
         return False
@@ -154,7 +154,7 @@ def _names_in(path: Path) -> list[str]:
     from podwire.emulator.host.oci.store import ImageStore
 
     try:
-        names = names_in(ImageStore(image_folder()), path)
+        names = names_in(ImageStore(image_directory()), path)
     except ImageError as error:
         raise UsageError(f"{path}: {error}") from None
     except OSError as error:

@@ -55,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
         network = networks.find(args.network)
         demo = Demo(args.name, network, Path(scratch), keep=args.keep)
         try:
-            demo.play()
+            demo.run()
         except DemoError as error:
             print(f"\n✗ {error}", file=sys.stderr)
             if args.keep and demo.is_up:
@@ -98,7 +98,7 @@ class Demo:
         # kubectl caches by server address, and another cluster may have had this address.
         self._environment = {**os.environ, "KUBECACHEDIR": str(scratch / "cache")}
 
-    def play(self) -> None:
+    def run(self) -> None:
         """Run all steps; raises DemoError at the first that fails."""
         self._start()
         status = json.loads(self.podwire("status", "--name", self.name, "-o", "json"))

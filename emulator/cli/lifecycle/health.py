@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
 # An answer takes milliseconds, but some seconds if there are more busy processes than cores.
-ANSWER_TIMEOUT_S: Final = 4.0
+RESPONSE_TIMEOUT_S: Final = 4.0
 # What a client of gRPC begins with: the preface and empty SETTINGS (RFC 9113 section 3.4).  For
 # /health etcd would import a web server, half a second and 15 MB.
 _HTTP2_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
@@ -32,19 +32,19 @@ MIN_FREE_BYTES: Final = 256 * 1024
 _NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_services")
 
 
-async def check_health(roles: Iterable[ComponentStatus]) -> None:
+async def check_health(components: Iterable[ComponentStatus]) -> None:
     """Probe all ready roles at once and set their ``responding`` and ``ready``.
 
-    ``roles`` are entries of the supervisor's status.  A node is probed at its ``control`` socket,
+    ``components`` are from the supervisor's status.  A node is probed at its ``control`` socket,
     the control plane at its ``server``, etcd at the first of its ``endpoints``.  A node also gets
     its current problems (``faults``) and the status of its pod network (``network_status``).
     """
-    ready = [role for role in roles if role.get("ready")]
+    ready = [component for component in components if component.get("ready")]
     answers = await asyncio.gather(*map(_probe, ready))
-    for role, answer in zip(ready, answers, strict=True):
-        role["responding"] = role["ready"] = answer is not None
-        copied = {key: value for key, value in (answer or {}).items() if key in _NODE_FIELDS}
-        role |= cast("ComponentStatus", copied)
+    for component, response in zip(ready, answers, strict=True):
+        component["responding"] = component["ready"] = response is not None
+        copied = {key: value for key, value in (response or {}).items() if key in _NODE_FIELDS}
+        component |= cast("ComponentStatus", copied)
 
 
 async def check_etcd_writes(etcd: ComponentStatus, control: Path) -> None:
@@ -66,7 +66,7 @@ async def write_fault(status: ClusterStatus) -> str:
 async def _etcd_faults(control: Path) -> list[str] | None:
     # An etcd that an earlier version started has no control socket.
     with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), ServerClient(control) as client:
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S), ServerClient(control) as client:
             return (await client.status())["faults"]
     return None
 
@@ -87,25 +87,27 @@ def disk_faults(directory: str) -> list[str]:
     return []
 
 
-async def _probe(role: ComponentStatus) -> Mapping[str, object] | None:
+async def _probe(component: ComponentStatus) -> Mapping[str, object] | None:
     """The status a node reports, empty for other roles; None if the role does not answer."""
-    answer: Mapping[str, object] = {}
+    response: Mapping[str, object] = {}
     try:
-        async with asyncio.timeout(ANSWER_TIMEOUT_S):
-            if "control" in role:
-                async with NodeClient(role["control"]) as client:
-                    answer = await client.status()
-            elif "server" in role:
-                host = urlsplit(role["server"]).netloc
-                await _ask(role["server"], f"GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n".encode())
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            if "control" in component:
+                async with NodeClient(component["control"]) as client:
+                    response = await client.status()
+            elif "server" in component:
+                host = urlsplit(component["server"]).netloc
+                await _request(
+                    component["server"], f"GET /livez HTTP/1.1\r\nHost: {host}\r\n\r\n".encode()
+                )
             else:
-                await _ask(role["endpoints"][0], _HTTP2_GREETING)
+                await _request(component["endpoints"][0], _HTTP2_GREETING)
     except (PodwireError, OSError):
         return None
-    return answer
+    return response
 
 
-async def _ask(url: str, question: bytes) -> None:
+async def _request(url: str, request: bytes) -> None:
     """Return when the server has answered, with whatever."""
     parts = urlsplit(url)
     context = None
@@ -116,7 +118,7 @@ async def _ask(url: str, question: bytes) -> None:
         context.verify_mode = ssl.CERT_NONE
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=context)
     try:
-        writer.write(question)
+        writer.write(request)
         if not await reader.read(1):
             raise ConnectionResetError
     finally:

@@ -301,15 +301,15 @@ async def _evict(client: RestClient, pod: Object) -> None:
 
     meta = {"name": pod["metadata"]["name"], "namespace": pod["metadata"]["namespace"]}
     print(f"evicting pod {meta['namespace']}/{meta['name']}", flush=True)
-    told = False
+    reported = False
     while True:
         try:
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta}
             await client.create(PODS, eviction, subresource="eviction")
         except ApiError as error:
             if error.status == 429:
-                if not told:
-                    told = True
+                if not reported:
+                    reported = True
                     print(f"waiting: {error} (--force does not wait)", file=sys.stderr)
                 await asyncio.sleep(POLL_S)
                 continue

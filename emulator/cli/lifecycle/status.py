@@ -41,7 +41,7 @@ WIDE: Final = 400
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
     parser.add_argument(
-        "role",
+        "component",
         nargs="*",
         metavar="COMPONENT",
         help="show only these components (etcd, controlplane, nodes or clients), and exit with 1 "
@@ -67,20 +67,20 @@ def run(args: argparse.Namespace) -> int:
     if args.watch:
         return run_async(_watch(args))
     status = run_async(_status(args))
-    roles = [status["etcd"], status["controlplane"], *machines_of(status)]
-    if args.role:
-        roles = [_role(roles, name) for name in args.role]
+    components = [status["etcd"], status["controlplane"], *machines_of(status)]
+    if args.component:
+        components = [_component(components, name) for name in args.component]
     if args.output == "json":
-        print(json.dumps(roles if args.role else status, indent=2))
+        print(json.dumps(components if args.component else status, indent=2))
     else:
-        _print_table(status, roles)
+        _print_table(status, components)
     # An external etcd has no "ready": its health is not checked.
-    ready = all(entry.get("ready", True) for entry in roles)
-    return 0 if ready or not args.role else 1
+    ready = all(entry.get("ready", True) for entry in components)
+    return 0 if ready or not args.component else 1
 
 
 async def _watch(args: argparse.Namespace) -> int:
-    if args.role:
+    if args.component:
         raise UsageError("--watch follows the whole cluster; omit the names of components")
     stream = events_of(args.name)
     event = await anext(stream)
@@ -114,15 +114,15 @@ def _ready(entry: ComponentStatus) -> str:
     return "yes" if entry["ready"] else "no"
 
 
-def _role(roles: list[ComponentStatus], name: str) -> ComponentStatus:
-    for entry in roles:
+def _component(components: list[ComponentStatus], name: str) -> ComponentStatus:
+    for entry in components:
         if entry["name"] == name:
             return entry
-    known = ", ".join(entry["name"] for entry in roles)
+    known = ", ".join(entry["name"] for entry in components)
     raise UsageError(f"unknown component {name!r} (available: {known})")
 
 
-def _print_table(status: ClusterStatus, roles: list[ComponentStatus]) -> None:
+def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> None:
     from rich.console import Console
     from rich.table import Table
 
@@ -131,7 +131,7 @@ def _print_table(status: ClusterStatus, roles: list[ComponentStatus]) -> None:
     zone = ["ZONE"] if any(machine.zone for machine in topology.machines) else []
     for column in ("COMPONENT", "IP", *zone, "UNDERLAY", "PID", "READY", "RESTARTS", "LAST EXIT"):
         table.add_column(column, no_wrap=True)
-    for entry in roles:
+    for entry in components:
         if "pid" in entry:
             cells = [entry["pid"] or "-", _ready(entry), entry["restarts"]]
             cells.append(entry["last_exit"] or "-")
@@ -144,18 +144,20 @@ def _print_table(status: ClusterStatus, roles: list[ComponentStatus]) -> None:
     # No markup: text of the processes may contain brackets.
     console = Console(width=width, markup=False, highlight=False, emoji=False)
     console.print(table)
-    faults = [fault.with_remedy() for fault in machine_faults(roles)]
+    faults = [fault.with_remedy() for fault in machine_faults(components)]
     faults += [f"{fault} (podwire heal)" for fault in from_json(status["cuts"])]
-    faults += [f"{entry['name']}: {text}" for entry in roles for text in entry.get("faults", ())]
+    faults += [
+        f"{entry['name']}: {text}" for entry in components for text in entry.get("faults", ())
+    ]
     faults += status["faults"]
     if faults:
         print("\n" + "\n".join(faults))
     print(f"\nkubeconfig: {status['kubeconfig']}")
-    for service in sorted({entry.get("dns_service") or DNS_SERVICE for entry in roles}):
+    for service in sorted({entry.get("dns_service") or DNS_SERVICE for entry in components}):
         if service != DNS_SERVICE:
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
             print(f"cluster DNS: Service {service}{instead}")
-    for line in (*_network(topology, status), *_external_services(roles), *_lifetime(status)):
+    for line in (*_network(topology, status), *_external_services(components), *_lifetime(status)):
         print(line)
 
 
@@ -169,10 +171,10 @@ def _network(topology: Topology, status: ClusterStatus) -> Iterator[str]:
             yield f"{machine.name}: {format_ip(machine.ip)}, {machine.state}"
 
 
-def _external_services(roles: Iterable[ComponentStatus]) -> Iterator[str]:
+def _external_services(components: Iterable[ComponentStatus]) -> Iterator[str]:
     """How programs on this machine reach Services at nodes' and load balancers' addresses."""
     balanced: set[tuple[str, str, int]] = set()
-    for node in roles:
+    for node in components:
         for each in node.get("external_services", ()):
             ip = each.get("ip") or node["ip"]
             at = (each["protocol"], ip, each["port"])

@@ -29,7 +29,7 @@ from podwire.emulator.cluster.spec.cluster_file import CONTROL_TRAFFIC
 from podwire.emulator.cluster.spec.kind_origin import takeover_notice
 from podwire.emulator.cluster.spec.request import Request, with_absolute_files
 from podwire.emulator.cluster.state.directory import DISPOSABLE, ClusterDirectory
-from podwire.emulator.cluster.state.resuming import Keeping, Start
+from podwire.emulator.cluster.state.resuming import RetentionPolicy, Start
 from podwire.emulator.cluster.state.stored import (
     has_state,
     how_to_go_on,
@@ -39,7 +39,7 @@ from podwire.emulator.cluster.state.stored import (
     with_changed_nodes,
 )
 from podwire.emulator.cluster.supervisor.caller import waiting_caller
-from podwire.emulator.cluster.supervisor.capacity import find_room, shortage
+from podwire.emulator.cluster.supervisor.capacity import find_capacity, shortage
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime, parse_ttl
 from podwire.emulator.cluster.supervisor.watched_process import parent_process
 
@@ -232,11 +232,11 @@ def run_cluster(
     lifetime = Lifetime(None if args.ttl is None else parse_ttl(args.ttl), parent)
     check_limit(len(spec.machines))
     count = len(spec.nodes)
-    lack = shortage(len(spec.machines), find_room(), spec.network.mesh_bytes(count))
+    lack = shortage(len(spec.machines), find_capacity(), spec.network.mesh_bytes(count))
     for warning in filter(None, (spec.network.size_warning(count), lack)):
         print(f"podwire: {warning}", file=sys.stderr, flush=True)
     directory = ClusterDirectory(spec.name)
-    keeping: Keeping | None = None
+    retention: RetentionPolicy | None = None
     try:
         # Whoever gives up leaves no lock and no folder.
         with interrupts_deferred():
@@ -247,7 +247,7 @@ def run_cluster(
             if start is Start.RESUMED:
                 request = with_changed_nodes(directory.path, request)
                 spec = request.spec()
-            keeping = Keeping(
+            retention = RetentionPolicy(
                 in_foreground=not detach,
                 is_resumed=start is Start.RESUMED,
                 is_disposable=fresh and args.with_parent,
@@ -260,18 +260,18 @@ def run_cluster(
             from podwire.emulator.cluster.supervisor.launch import prepare, supervise
 
         plan = prepare(spec, directory, request)
-        if keeping.is_disposable:
+        if retention.is_disposable:
             plan = replace(plan, is_disposable=True)
             (directory.path / DISPOSABLE).touch()
         if detach:
             signal.pthread_sigmask(signal.SIG_BLOCK, INTERRUPTS)
     except BaseException:
-        if keeping is not None:
-            _give_up(directory, keeping)
+        if retention is not None:
+            _give_up(directory, retention)
         raise
     progress = Progress()
     if detach:
-        return _detached(plan, directory, lifetime, keeping, progress, started_at)
+        return _detached(plan, directory, lifetime, retention, progress, started_at)
 
     going_down = threading.Event()
 
@@ -291,7 +291,7 @@ def run_cluster(
             on_up=on_up,
             on_down=going_down.set,
             lifetime=lifetime,
-            keeping=keeping,
+            retention=retention,
             private_descriptors=lifetime.descriptors(),
         )
     finally:
@@ -302,9 +302,9 @@ def run_cluster(
     return 0
 
 
-def _give_up(directory: ClusterDirectory, keeping: Keeping) -> None:
+def _give_up(directory: ClusterDirectory, retention: RetentionPolicy) -> None:
     """Leave the directory as it was: nothing has been started."""
-    if keeping.is_resumed:
+    if retention.is_resumed:
         directory.leave()
     else:
         directory.remove()
@@ -410,7 +410,7 @@ def _detached(
     plan: ClusterPlan,
     directory: ClusterDirectory,
     lifetime: Lifetime,
-    keeping: Keeping,
+    retention: RetentionPolicy,
     progress: Progress,
     started_at: float,
 ) -> int:
@@ -421,7 +421,7 @@ def _detached(
     """
     if (caller := waiting_caller()) is not None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
-        return _supervise_here(plan, directory, lifetime, keeping, caller)
+        return _supervise_here(plan, directory, lifetime, retention, caller)
     from podwire.emulator.cluster.supervisor.zygote import fork
 
     ours, theirs = socket.socketpair()
@@ -429,7 +429,7 @@ def _detached(
         pid = fork()
     except PodwireError:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
-        _give_up(directory, keeping)
+        _give_up(directory, retention)
         raise
     if pid == 0:
         ours.close()
@@ -437,7 +437,7 @@ def _detached(
         try:
             signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
             directory.name_holder()
-            status = _supervisor_process(plan, directory, lifetime, keeping, theirs)
+            status = _supervisor_process(plan, directory, lifetime, retention, theirs)
         finally:
             os._exit(status)
     theirs.close()
@@ -457,7 +457,7 @@ def _supervise_here(
     plan: ClusterPlan,
     directory: ClusterDirectory,
     lifetime: Lifetime,
-    keeping: Keeping,
+    retention: RetentionPolicy,
     caller: Caller,
 ) -> int:
     """Be the supervisor, and tell the caller when the cluster is up; errors are raised.
@@ -472,7 +472,7 @@ def _supervise_here(
 
     def on_up(status: ClusterStatus) -> None:
         os.write(streams[0], json.dumps(status).encode())
-        caller.tell(0)
+        caller.notify(0)
 
     try:
         end = supervise(
@@ -481,13 +481,13 @@ def _supervise_here(
             on_progress=lambda step: None,
             on_up=on_up,
             lifetime=lifetime,
-            keeping=keeping,
+            retention=retention,
             private_descriptors=(caller.answers, *streams, *lifetime.descriptors()),
         )
     finally:
         for stream, number in zip(streams, (STDOUT, STDERR), strict=True):
             os.dup2(stream, number)
-    if not caller.is_told:
+    if not caller.is_notified:
         raise PodwireError(_not_up(plan, end.reason))
     return 0
 
@@ -538,7 +538,7 @@ def _supervisor_process(
     plan: ClusterPlan,
     directory: ClusterDirectory,
     lifetime: Lifetime,
-    keeping: Keeping,
+    retention: RetentionPolicy,
     terminal: socket.socket,
 ) -> int:
     os.setsid()
@@ -565,7 +565,7 @@ def _supervisor_process(
             on_progress=on_progress,
             on_up=on_up,
             lifetime=lifetime,
-            keeping=keeping,
+            retention=retention,
             private_descriptors=(terminal.fileno(), *lifetime.descriptors()),
             abort_descriptor=terminal.fileno(),
         )

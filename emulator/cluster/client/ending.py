@@ -21,7 +21,7 @@ POLL_S: Final = 0.01
 # How often a supervisor that is ending is looked at.
 ENDING_POLL_S: Final = 0.5
 # The supervisor answers in milliseconds; one that does not for so long is killed.
-ANSWER_TIMEOUT_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 1.0
 STUCK_AFTER_S: Final = 3.0
 
 
@@ -29,7 +29,7 @@ async def begin_to_stop(directory: ClusterDirectory, *, keep: bool = False) -> b
     """Request the shutdown, with ``keep`` of the state; False if no supervisor listens."""
     with contextlib.suppress(PodwireError, TimeoutError):
         async with (
-            asyncio.timeout(ANSWER_TIMEOUT_S),
+            asyncio.timeout(RESPONSE_TIMEOUT_S),
             SupervisorClient(directory.supervisor_socket) as client,
         ):
             await (_stop_and_keep(client) if keep else client.down())

@@ -14,7 +14,7 @@ from podwire.emulator.base.control_frames import MAX_FRAME_BYTES, request_frame
 from podwire.emulator.base.control_methods import NodeUpgrade
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.state.home import cluster_directory
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_folder
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_directory
 from podwire.emulator.host.linux.program import Joined
 
 if TYPE_CHECKING:
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
 # Control sockets of other processes than nodes.
 OTHERS: Final = ("supervisor", "controlplane")
 # A node answers in milliseconds, but it may wait 10 s for a pod that is just being started.
-ANSWER_WITHIN_S: Final = 15.0
+RESPONSE_TIMEOUT_S: Final = 15.0
 # Then it may be one of 'podwire hang', which says so.
-LOOK_WHY_AFTER_S: Final = 1.5
+DIAGNOSE_AFTER_S: Final = 1.5
 NAMESPACES: Final = 2
 # Connections at a time: shells allow 1,024 open files.
-MAX_ASKED: Final = 256
+MAX_REQUESTS: Final = 256
 
 
 class Connection:
@@ -68,10 +68,10 @@ def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]
     Raises UsageError if there is neither, PodwireError if its node refuses.
     """
     is_node = [path for path in _nodes(cluster) if path.name == f"{target}{CONTROL_SUFFIX}"]
-    answer = _ask(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
-    if answer is None:
+    response = _request(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
+    if response is None:
         raise UsageError(f"no pod {target!r} in namespace {namespace!r}, and no node of that name")
-    return answer
+    return response
 
 
 def join_pod(
@@ -82,9 +82,9 @@ def join_pod(
     If the program ``owns`` the pod, its node deletes the pod when the connection ends.
     """
     paths = _nodes(cluster)
-    for start in range(0, len(paths), MAX_ASKED):
-        some = paths[start : start + MAX_ASKED]
-        found = _ask(cluster, some, f"{namespace}/{pod}", owns=owns)
+    for start in range(0, len(paths), MAX_REQUESTS):
+        some = paths[start : start + MAX_REQUESTS]
+        found = _request(cluster, some, f"{namespace}/{pod}", owns=owns)
         if found is not None:
             return found
     return None
@@ -93,7 +93,7 @@ def join_pod(
 def _nodes(cluster: str) -> list[Path]:
     directory = cluster_directory(cluster)
     try:
-        folder = socket_folder(directory / RUN)
+        folder = socket_directory(directory / RUN)
         names = [name for name in os.listdir(folder) if name.endswith(CONTROL_SUFFIX)]
     except OSError:
         names = []
@@ -126,7 +126,7 @@ def _fault(cluster: str, nodes: Collection[str]) -> str:
     return next((ProcessFault(fault, name).with_remedy() for name, fault in faults if fault), "")
 
 
-def _ask(
+def _request(
     cluster: str, paths: list[Path], pod: str, *, owns: bool = False
 ) -> tuple[Connection, Joined] | None:
     """Ask all at once; the first that has the pod answers."""
@@ -141,12 +141,12 @@ def _ask(
             continue
         asked[connection.fileno()] = connection
         poll.register(connection.fileno(), select.POLLIN)
-    deadline, wait_s = time.monotonic() + ANSWER_WITHIN_S, LOOK_WHY_AFTER_S
+    deadline, wait_s = time.monotonic() + RESPONSE_TIMEOUT_S, DIAGNOSE_AFTER_S
     try:
         while asked and (left := deadline - time.monotonic()) > 0:
             answers = poll.poll(min(left, wait_s) * 1000)
             if not answers and wait_s < left:
-                wait_s = ANSWER_WITHIN_S
+                wait_s = RESPONSE_TIMEOUT_S
                 if why := _fault(cluster, [each.node for each in asked.values()]):
                     raise PodwireError(why)
             for descriptor, _ in answers:
@@ -171,11 +171,11 @@ def _ask(
 
 
 def _joined(connection: Connection) -> Joined | None:
-    answer, descriptors = connection.read()
-    if answer is None or answer.get("missing"):
+    response, descriptors = connection.read()
+    if response is None or response.get("missing"):
         return None
-    if "error" in answer:
-        kind = UsageError if answer.get("usage") else PodwireError
-        raise kind(answer["error"])
+    if "error" in response:
+        kind = UsageError if response.get("usage") else PodwireError
+        raise kind(response["error"])
     user, network = descriptors
-    return Joined(user, network, answer["hostname"], answer["files"])
+    return Joined(user, network, response["hostname"], response["files"])

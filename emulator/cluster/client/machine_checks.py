@@ -21,9 +21,9 @@ from podwire.emulator.cluster.spec.plan import (
     API_PORT,
     CARRIER_PORT,
     ETCD_PORT,
-    FIRST_BLOCK,
+    FIRST_RANGE,
     KUBELET_PORT,
-    LAST_BLOCK,
+    LAST_RANGE,
 )
 from podwire.emulator.cluster.state.home import home
 from podwire.emulator.host.linux import trials, user_namespace
@@ -61,19 +61,19 @@ def clusters() -> Iterator[Finding]:
 
 def real_programs() -> Iterator[Finding]:
     """What real programs in pods need."""
-    refusal = trials.attempt(trials.use_user_namespace)
-    if refusal is not None:
-        yield Finding("user namespaces", False, explain(trials.read_machine(), *refusal))
+    failure = trials.attempt(trials.use_user_namespace)
+    if failure is not None:
+        yield Finding("user namespaces", False, explain(trials.read_machine(), *failure))
         return
     yield Finding("user namespaces", True, "allowed")
-    yield _cable()
+    yield _host_link()
     with tempfile.TemporaryDirectory(dir=_existing_home(), prefix=".doctor-") as folder:
         yield _tried("overlay mounts", f"in {folder.rpartition('/')[0]}", _overlay_in(folder))
     with tempfile.TemporaryDirectory() as folder:
         yield _tried("/proc mounts", "allowed", lambda: trials.use_proc(folder))
     if os.getuid() != 0:  # whose clusters run no real images
         yield _users()
-        yield _processor_time()
+        yield _cpu_time()
 
 
 def _users() -> Finding:
@@ -93,7 +93,7 @@ def _users() -> Finding:
     return Finding(what, False, f"only one, so programs cannot switch users; {remedy}")
 
 
-def _processor_time() -> Finding:
+def _cpu_time() -> Finding:
     what = "CPU limits"
     group = delegated_group()
     if group is not None:
@@ -111,11 +111,11 @@ def _overlay_in(folder: str) -> Callable[[], None]:
 
 
 def _tried(what: str, text: str, work: Callable[[], object]) -> Finding:
-    refusal = trials.attempt(work)
-    return Finding(what, refusal is None, text if refusal is None else refusal.text)
+    failure = trials.attempt(work)
+    return Finding(what, failure is None, text if failure is None else failure.text)
 
 
-def _cable() -> Finding:
+def _host_link() -> Finding:
     what = "virtual network devices"
     tap = trials.attempt(trials.use_tap)
     if tap is None:
@@ -161,7 +161,7 @@ def _open_files() -> Finding:
 
 
 def _loopback() -> Finding:
-    error = _bind(f"127.{FIRST_BLOCK}.1.1", socket.SOCK_DGRAM, 0)
+    error = _bind(f"127.{FIRST_RANGE}.1.1", socket.SOCK_DGRAM, 0)
     if error is None:
         return Finding("loopback", True, "all of 127.0.0.0/8")
     text = f"{error.strerror}; PODWIRE_UNDERLAY=shared lets all nodes share 127.0.0.1"
@@ -171,7 +171,7 @@ def _loopback() -> Finding:
 def _ports() -> Finding:
     """A server that listens at all addresses has its port in every cluster's block."""
     for kind, port in PORTS:
-        errors = [_bind(f"127.{n}.255.1", kind, port) for n in (FIRST_BLOCK, LAST_BLOCK)]
+        errors = [_bind(f"127.{n}.255.1", kind, port) for n in (FIRST_RANGE, LAST_RANGE)]
         if all(error is not None and error.errno == errno.EADDRINUSE for error in errors):
             protocol = "tcp" if kind == socket.SOCK_STREAM else "udp"
             text = (

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
 
 # A process answers in milliseconds; one that hangs must not delay the status of the others.
-ANSWER_TIMEOUT_S: Final = 3.0
+RESPONSE_TIMEOUT_S: Final = 3.0
 # After this time without an answer a node's process counts as stuck, also on a busy host.
 HANGING_AFTER_S: Final = 10.0
 # Other clusters that an error lists.
@@ -81,11 +81,11 @@ async def fetch_status(name: str) -> ClusterStatus:
     if not path.exists():
         if cluster.is_held_by_up():
             raise UsageError(f"cluster {name!r} is still starting or is shutting down")
-        return await _status_of_roles(name, directory, cluster.sockets)
+        return await _status_of_components(name, directory, cluster.sockets)
     if not cluster.is_running():
         raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
     try:
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), SupervisorClient(path) as client:
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S), SupervisorClient(path) as client:
             status = await client.status()
     except TimeoutError:
         raise PodwireError(_silent_supervisor(cluster)) from None
@@ -107,11 +107,11 @@ def _silent_supervisor(cluster: ClusterDirectory) -> str:
     pid = cluster.holder()
     who = f"the supervisor of cluster {cluster.name!r}"
     if pid is None:
-        return f"{who} has not responded for {ANSWER_TIMEOUT_S:.0f} s"
+        return f"{who} has not responded for {RESPONSE_TIMEOUT_S:.0f} s"
     if is_suspended(pid):
         return f"{who}, process {pid}, is suspended: resume it with 'kill -CONT {pid}'"
     return (
-        f"{who}, process {pid}, has not responded for {ANSWER_TIMEOUT_S:.0f} s: the host is "
+        f"{who}, process {pid}, has not responded for {RESPONSE_TIMEOUT_S:.0f} s: the host is "
         f"overloaded or the process is stuck; 'podwire down --name {cluster.name}' removes the "
         "cluster"
     )
@@ -181,12 +181,12 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     raise UsageError(f"unknown node {node!r} (available: {shown or 'none yet'}){hint}")
 
 
-async def _status_of_roles(name: str, directory: Path, sockets: Path) -> ClusterStatus:
+async def _status_of_components(name: str, directory: Path, sockets: Path) -> ClusterStatus:
     """Query every control socket; a role whose socket does not answer has died."""
     paths = _control_sockets(sockets)
     allow_connections(len(paths))
-    answers = dict(zip(paths, await asyncio.gather(*map(_ask, paths)), strict=True))
-    if not any(answers.values()):
+    responses = dict(zip(paths, await asyncio.gather(*map(_request, paths)), strict=True))
+    if not any(responses.values()):
         if has_state(directory):
             raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
         raise UsageError(
@@ -194,7 +194,7 @@ async def _status_of_roles(name: str, directory: Path, sockets: Path) -> Cluster
         )
     counted = {"restarts": 0, "last_exit": ""}
     plane_path = sockets / "controlplane.sock"
-    plane = answers.pop(plane_path, None) or {}
+    plane = responses.pop(plane_path, None) or {}
     nodes = [
         {
             "name": path.stem,
@@ -203,10 +203,10 @@ async def _status_of_roles(name: str, directory: Path, sockets: Path) -> Cluster
             "pid": 0,
             "ready": False,
             **counted,
-            **(answer or {}),
+            **(response or {}),
             "control": str(path),
         }
-        for path, answer in answers.items()
+        for path, response in responses.items()
     ]
     nodes.sort(key=lambda node: (not node["ip"], parse_ip(node["ip"]) if node["ip"] else 0))
     endpoints: list[str] = []
@@ -253,10 +253,10 @@ def _control_sockets(folder: Path) -> list[Path]:
     return sorted(folder.glob(f"*{CONTROL_SUFFIX}"))
 
 
-async def _ask(path: Path) -> dict[str, Any] | None:
+async def _request(path: Path) -> dict[str, Any] | None:
     """A role's own status, or None if it does not answer."""
     try:
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), ServerClient(path) as client:
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S), ServerClient(path) as client:
             return dict(await client.status())
     except (PodwireError, OSError):
         return None

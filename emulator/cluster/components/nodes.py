@@ -20,7 +20,7 @@ from podwire.emulator.cluster.spec.cluster_file import NodeSpec
 from podwire.emulator.cluster.spec.plan import CARRIER_PORT, KUBELET_PORT, NodePlan
 from podwire.emulator.cluster.spec.zones import ZONE_LABEL
 from podwire.emulator.cluster.state.credentials import ADMIN, KUBELET_CLIENT, NODE, Credentials
-from podwire.emulator.cluster.state.home import image_folder
+from podwire.emulator.cluster.state.home import image_directory
 from podwire.emulator.host.oci.node_images import node_names
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac
 
@@ -32,17 +32,17 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
 
-    Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+    Component = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
 # A cluster is large if it has more nodes than this for each CPU.
-NODES_PER_PROCESSOR: Final = 8
+NODES_PER_CPU: Final = 8
 # A ready node collects no garbage while the others start, each of which takes up to this long.
 START_OF_A_NODE_S: Final = 0.15
 # The nice value of nodes in a large cluster: a tenth of the CPU weight of the servers.
 NODE_NICENESS: Final = 10
 
 
-def roles_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Role]:
+def components_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Component]:
     """The roles of a plan's nodes."""
     niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
     configs = node_configs(plan, credentials)
@@ -57,13 +57,13 @@ def node_configs(plan: ClusterPlan, credentials: Credentials) -> list[NodeConfig
     return [node_config(plan, node, credentials, nodes) for node in plan.nodes]
 
 
-def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Role:
+def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Component:
     """The role of a machine that is not in the plan; for ``fields`` see ``zygote_fields``."""
     node = _added(plan, fields)
     return _later(replace(plan, nodes=(*plan.nodes, node)), node, joins_later=True)
 
 
-def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str) -> Role:
+def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str) -> Component:
     """The role of a node when some have joined or left; see ``membership.changes``.
 
     New nodes can have the real addresses of those that have left: it must not confuse them.
@@ -92,25 +92,25 @@ def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
     return NodePlan(spec, fields["host"], False, *ports)
 
 
-def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Role:
+def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Component:
     """The role of a node that starts when others run already."""
     config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
     return functools.partial(_run_node, replace(config, joins_later=joins_later), 0)
 
 
-def is_large_cluster(nodes: int, processors: int) -> bool:
+def is_large_cluster(nodes: int, cpus: int) -> bool:
     """Return whether to preload rarely used code, which saves memory but delays the start."""
-    return nodes > NODES_PER_PROCESSOR * processors
+    return nodes > NODES_PER_CPU * cpus
 
 
-def nodes_niceness(nodes: int, processors: int) -> int:
+def nodes_niceness(nodes: int, cpus: int) -> int:
     """Return the nice value of a cluster's nodes.
 
     If 100 nodes start on two CPUs with normal priority, the supervisor, etcd and the control plane
     get 2 % of a CPU each, although all nodes wait for them.  Events then also reach the nodes one
     by one instead of in batches, which doubles the CPU time.
     """
-    return NODE_NICENESS if is_large_cluster(nodes, processors) else 0
+    return NODE_NICENESS if is_large_cluster(nodes, cpus) else 0
 
 
 async def _run_node(config: NodeConfig, niceness: int, env: RoleEnv) -> None:
@@ -210,7 +210,7 @@ def node_config(
         heartbeat_s=plan.spec.timings.heartbeat_s,
         files=node.spec.files,
         images=node.spec.images,
-        image_store=image_folder() if plan.spec.image_source else None,
+        image_store=image_directory() if plan.spec.image_source else None,
         host_paths=plan.spec.host_paths,
         image_names=(
             node_names(plan.directory, node.spec.name) if plan.spec.image_source == "kind" else None

@@ -23,7 +23,7 @@ from podwire.emulator.base.cpython.profile_recorder import ProfileRecorder
 from podwire.emulator.base.cpython.tuning import is_enabled
 from podwire.emulator.base.tls.buffers import warm_up_handshakes
 from podwire.emulator.cluster.components.control_plane_process import kubeconfig
-from podwire.emulator.cluster.components.nodes import is_large_cluster, roles_of
+from podwire.emulator.cluster.components.nodes import components_of, is_large_cluster
 from podwire.emulator.cluster.state.credentials import NODE, Credentials
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.emulator.userland.images.table import default_registry
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
 
-    Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+    Component = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
 # Images and commands that many nodes run.  They are imported before the fork: a node that imports a
 # command itself needs up to 2 MB more.  The others are imported when they are first used, to start
@@ -55,7 +55,7 @@ UNRELATED: Final = (
 )
 
 
-def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Role]:
+def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Component]:
     """Import and compute in the parent process what all nodes need, so that they share its memory.
 
     Returns the role of each node, by its name.
@@ -81,13 +81,15 @@ def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Ro
         share_code(plan.spec.network)
     else:
         _share_beginning(plan.spec.network)
-    roles = roles_of(plan, credentials)
+    components = components_of(plan, credentials)
     if is_enabled():
-        _optimize_memory(plan, roles, file)
-    return roles
+        _optimize_memory(plan, components, file)
+    return components
 
 
-def _optimize_memory(plan: ClusterPlan, roles: dict[str, Role], file: ProfileFile) -> None:
+def _optimize_memory(
+    plan: ClusterPlan, components: dict[str, Component], file: ProfileFile
+) -> None:
     """Lay out the code of a large cluster, and have one node record a missing profile."""
     saves_memory, profile = len(plan.nodes) > FEW_NODES, file.profile
     if saves_memory and not move_code_together(profile):
@@ -96,16 +98,16 @@ def _optimize_memory(plan: ClusterPlan, roles: dict[str, Role], file: ProfileFil
         first = max(plan.nodes, key=lambda node: node.spec.takes_pods).spec.name
         with contextlib.suppress(OSError):  # no profile is recorded then
             recorder = ProfileRecorder(profile, file, run_pod=Container.run)
-            roles[first] = functools.partial(recorder.record, roles[first])
+            components[first] = functools.partial(recorder.record, components[first])
     if saves_memory:
         make_all_immortal()
 
 
-def configure(plan: ClusterPlan) -> dict[str, Role]:
+def configure(plan: ClusterPlan) -> dict[str, Component]:
     """Return the nodes' roles in a process that has already loaded their code."""
     credentials = Credentials.read(plan.pki)
     _share_contexts(plan, credentials)
-    return roles_of(plan, credentials)
+    return components_of(plan, credentials)
 
 
 def _share_contexts(plan: ClusterPlan, credentials: Credentials) -> ssl.SSLContext | None:

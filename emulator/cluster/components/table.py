@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.cpython.code_layout import FEW_NODES, intern_strings
 from podwire.emulator.base.cpython.profile_file import ProfileFile
 from podwire.emulator.base.imports import import_aiohttp
-from podwire.emulator.cluster.supervisor.process import run_role
+from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.cluster.supervisor.zygote import NODES
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
     from podwire.emulator.host.role import RoleEnv
 
-    Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+    Component = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
 
 # The pod networks whose code this process has, or the one that it was forked from.
@@ -41,7 +41,7 @@ def have_ready(network: str) -> None:
     _ready.add(network)
 
 
-class RoleTable:
+class ComponentTable:
     """What each role of a plan runs."""
 
     def __init__(self, plan: ClusterPlan, listener: socket.socket | None = None) -> None:
@@ -49,7 +49,7 @@ class RoleTable:
         self._plan = plan
         self._listener = listener
         self._profile_file: ProfileFile | None = None
-        self._nodes: dict[str, Role] = {}
+        self._nodes: dict[str, Component] = {}
 
     def preparations(self) -> Preparations:
         """See ``start_zygote``.
@@ -94,25 +94,25 @@ class RoleTable:
 
     def run_child(self, child: Child) -> int:
         """Run the role of a forked child process; returns its exit code."""
-        if self._listener is not None and child.role != "controlplane":
+        if self._listener is not None and child.component != "controlplane":
             self._listener.close()
-        role = self._role(child)
+        component = self._component(child)
         is_open = self._plan.spec.is_open
 
         async def run_guarded(env: RoleEnv) -> None:
             env = replace(env, gathers=child.gathers)
-            await role(env.guarded_as(is_open=is_open, option="podwire up --open"))
+            await component(env.guarded_as(is_open=is_open, option="podwire up --open"))
 
-        return run_role(
+        return run_component(
             run_guarded,
-            name=child.role,
+            name=child.component,
             on_ready=child.ready,
             on_failed=child.failed,
             lifeline=child.lifeline,
             log_file=Path(child.log),
         )
 
-    def _role(self, child: Child) -> Role:
+    def _component(self, child: Child) -> Component:
         if child.node is not None:
             from podwire.emulator.cluster.components.nodes import added_machine
 
@@ -120,10 +120,10 @@ class RoleTable:
         if child.changes is not None:
             from podwire.emulator.cluster.components.nodes import node_after_changes
 
-            return node_after_changes(self._plan, child.changes, child.role)
-        if child.role in self._nodes:
-            return self._nodes[child.role]
-        if child.role == "etcd":
+            return node_after_changes(self._plan, child.changes, child.component)
+        if child.component in self._nodes:
+            return self._nodes[child.component]
+        if child.component == "etcd":
             from podwire.emulator.cluster.components import etcd
 
             return functools.partial(etcd.run, self._plan)

@@ -61,10 +61,10 @@ def check_impairment(impairment: Impairment, prefix: str = "") -> None:
     del settings["reason"]
     for field, value in settings.items():
         name = prefix + field.removesuffix("_s")
-        whole = field in ("port", "mtu")
-        if isinstance(value, bool) or not isinstance(value, int if whole else int | float):
+        is_integer = field in ("port", "mtu")
+        if isinstance(value, bool) or not isinstance(value, int if is_integer else int | float):
             raise UsageError(
-                f"{name} must be {'an integer' if whole else 'a number'}, got {value!r}"
+                f"{name} must be {'an integer' if is_integer else 'a number'}, got {value!r}"
             )
         if field in PERCENTAGES and not 0 <= value <= 100:
             raise UsageError(f"{name} must be between 0 and 100 percent, got {value:g}")

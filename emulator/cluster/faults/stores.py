@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.cluster.state.contents import CUTS
-from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_folder
+from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX, RUN, socket_directory
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.net.faults import from_json, to_json
 
@@ -37,7 +37,7 @@ class FileStore(NamedTuple):
 
     def receivers(self) -> Sequence[str]:
         """See ``FaultStore``."""
-        paths = socket_folder(self.directory / RUN).glob(f"*{CONTROL_SUFFIX}")
+        paths = socket_directory(self.directory / RUN).glob(f"*{CONTROL_SUFFIX}")
         return sorted(str(path) for path in paths if path.stem not in _SERVERS)
 
     def read(self) -> tuple[float, Faults]:

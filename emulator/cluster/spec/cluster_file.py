@@ -156,7 +156,7 @@ class ClusterSpec:
         """The name of the Node object."""
         return node.name if self.node_names == "hostname" else format_ip(node.ip)
 
-    def roles(self) -> tuple[str, ...]:
+    def components(self) -> tuple[str, ...]:
         """The names of all its processes."""
         return (*ROLES, *(node.name for node in self.machines))
 
@@ -185,7 +185,7 @@ def load_spec(
     Raises UsageError with the field's path.
     """
     document = _document(text) if text else {}
-    _refuse_other_tools(document)
+    _reject_other_tools(document)
     top = Fields(document, TOP)
     if (version := top.text("apiVersion", API_VERSION)) != API_VERSION:
         hint = "; use 'kubectl apply -f' for Kubernetes objects" if "metadata" in top else ""
@@ -309,7 +309,7 @@ def _document(text: str) -> Any:
     return documents[0] if documents else {}
 
 
-def _refuse_other_tools(document: Any) -> None:
+def _reject_other_tools(document: Any) -> None:
     """Raise UsageError for a cluster file of kind or k3d, with its translation for Podwire."""
     version = document.get("apiVersion") if isinstance(document, dict) else None
     if not isinstance(version, str) or not version.startswith(("kind.", "k3d.")):

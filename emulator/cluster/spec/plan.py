@@ -33,7 +33,7 @@ KUBELET_PORT: Final = 10250
 CARRIER_PORT: Final = 8473
 
 # 127.0-31 stay free for other programs (systemd-resolved uses 127.0.0.53, Debian 127.0.1.1).
-FIRST_BLOCK, LAST_BLOCK = 32, 254
+FIRST_RANGE, LAST_RANGE = 32, 254
 # Where all processes share 127.0.0.1, each cluster takes a range of ports (three for each node)
 # below the ephemeral ports (Linux: from 32768).
 SHARED_BASE_PORT: Final = 10000
@@ -76,7 +76,7 @@ class ClusterPlan:
     # The folder of the control sockets: ``run/`` of the directory, or another if that path is too
     # long (``sockets.py``).
     sockets: Path
-    block: int
+    loopback_range: int
     etcd_endpoints: tuple[str, ...]
     etcd_host: str
     etcd_port: int
@@ -110,9 +110,9 @@ class ClusterPlan:
     def pki(self) -> Path:
         return self.directory / "pki"
 
-    def socket(self, role: str) -> Path:
+    def socket(self, component: str) -> Path:
         """The control socket of a role."""
-        return self.sockets / f"{role}{CONTROL_SUFFIX}"
+        return self.sockets / f"{component}{CONTROL_SUFFIX}"
 
     @property
     def api_socket(self) -> Path:
@@ -126,11 +126,11 @@ class ClusterPlan:
     def has_address(self, host: str) -> bool:
         """True if the address ``host`` is in the cluster's block."""
         if loopback_is_routable():
-            return host.startswith(f"127.{self.block}.")
+            return host.startswith(f"127.{self.loopback_range}.")
         return host == "127.0.0.1"
 
-    def log(self, role: str) -> Path:
-        return self.directory / "logs" / f"{role}.log"
+    def log(self, component: str) -> Path:
+        return self.directory / "logs" / f"{component}.log"
 
     def node_root(self, name: str) -> Path:
         """The directory that is ``/`` of a node."""
@@ -142,29 +142,29 @@ def loopback_is_routable() -> bool:
     return sys.platform == "linux" and os.environ.get("PODWIRE_UNDERLAY") != "shared"
 
 
-def preferred_block(name: str) -> int:
+def preferred_range(name: str) -> int:
     """The number X of the block 127.X.0.0/16 that a cluster of this name tries first."""
-    return FIRST_BLOCK + zlib.crc32(name.encode()) % (LAST_BLOCK - FIRST_BLOCK + 1)
+    return FIRST_RANGE + zlib.crc32(name.encode()) % (LAST_RANGE - FIRST_RANGE + 1)
 
 
-def _shared_ports(block: int) -> range:
+def _shared_ports(loopback_range: int) -> range:
     """A cluster's ports if all share 127.0.0.1, without the last one, which claims the range."""
-    first = SHARED_BASE_PORT + block % SHARED_CLUSTERS * SHARED_PORTS_PER_CLUSTER
+    first = SHARED_BASE_PORT + loopback_range % SHARED_CLUSTERS * SHARED_PORTS_PER_CLUSTER
     return range(first, first + SHARED_PORTS_PER_CLUSTER - 1)
 
 
-def claim_address(block: int) -> tuple[str, int]:
+def claim_address(loopback_range: int) -> tuple[str, int]:
     """The UDP address that a cluster binds to claim a block."""
     if loopback_is_routable():
-        return f"127.{block}.0.1", CLAIM_PORT
-    return "127.0.0.1", _shared_ports(block).stop
+        return f"127.{loopback_range}.0.1", CLAIM_PORT
+    return "127.0.0.1", _shared_ports(loopback_range).stop
 
 
-def describe_block(block: int) -> str:
+def describe_range(loopback_range: int) -> str:
     """The addresses of a block, for messages."""
     if loopback_is_routable():
-        return f"127.{block}.0.0/16"
-    ports = _shared_ports(block)
+        return f"127.{loopback_range}.0.0/16"
+    ports = _shared_ports(loopback_range)
     return f"127.0.0.1:{ports.start}-{ports.stop}"
 
 
@@ -176,7 +176,7 @@ def _node_offset(index: int) -> int:
 def free_hosts(plan: ClusterPlan, count: int) -> list[str]:
     """The next real addresses for nodes that are added while the cluster runs."""
     taken = {node.host for node in plan.nodes}
-    base = parse_ip(f"127.{plan.block}.0.0")
+    base = parse_ip(f"127.{plan.loopback_range}.0.0")
     numbers = range(len(plan.nodes) + count)
     hosts = (format_ip(base + _node_offset(index)) for index in numbers)
     return [host for host in hosts if host not in taken][:count]
@@ -200,15 +200,15 @@ def plan_added_node(plan: ClusterPlan, spec: NodeSpec) -> NodePlan:
 
 
 def make_plan(
-    spec: ClusterSpec, directory: Path, block: int, sockets: Path | None = None
+    spec: ClusterSpec, directory: Path, loopback_range: int, sockets: Path | None = None
 ) -> ClusterPlan:
     """Return the plan of a cluster in 127.<block>.0.0/16.
 
     ``sockets`` is the folder of its control sockets (default: ``run/`` of the directory).
     """
     spread = loopback_is_routable()
-    base = parse_ip(f"127.{block}.0.0")
-    free = _shared_ports(block)
+    base = parse_ip(f"127.{loopback_range}.0.0")
+    free = _shared_ports(loopback_range)
     ports = iter(free)
     if not spread and 2 + 3 * len(spec.machines) > len(free):
         raise UsageError(
@@ -239,7 +239,7 @@ def make_plan(
         spec,
         directory,
         sockets or directory / RUN,
-        block,
+        loopback_range,
         endpoints,
         etcd_host,
         etcd_port,

@@ -73,7 +73,7 @@ class Record(NamedTuple):
     """A request, and the block of loopback addresses that its cluster had."""
 
     request: Request
-    block: int
+    loopback_range: int
 
     def to_json(self) -> str:
         """The text of the file."""
@@ -82,7 +82,9 @@ class Record(NamedTuple):
         options = {name: value for name, value in asked.items() if value != DEFAULTS[name]}
         if "etcd_access" in options:
             options["etcd_access"] = dataclasses.asdict(self.request.etcd_access)
-        return json.dumps({"format": FORMAT, "block": self.block, **options}, indent=2) + "\n"
+        return (
+            json.dumps({"format": FORMAT, "block": self.loopback_range, **options}, indent=2) + "\n"
+        )
 
     @classmethod
     def parse(cls, text: str, name: str) -> Record | None:
@@ -92,7 +94,7 @@ class Record(NamedTuple):
         """
         try:
             found: dict[str, Any] = json.loads(text)
-            version, block = int(found.pop("format")), int(found.pop("block"))
+            version, loopback_range = int(found.pop("format")), int(found.pop("block"))
             if version > FORMAT:
                 raise UsageError(
                     f"cluster {name!r} was stored by a newer version of Podwire (format "
@@ -103,7 +105,7 @@ class Record(NamedTuple):
             for field in ("etcd_endpoints", "changed_nodes"):
                 asked[field] = tuple(asked[field])
             asked["etcd_access"] = EtcdAccess(**found.get("etcd_access", {}))
-            return cls(Request(**asked), block)
+            return cls(Request(**asked), loopback_range)
         except (ValueError, KeyError, TypeError, AttributeError):
             return None
 

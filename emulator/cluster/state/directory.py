@@ -27,13 +27,13 @@ from podwire.emulator.cluster.state.contents import (
     remove_contents,
 )
 from podwire.emulator.cluster.state.home import cluster_directory, home
-from podwire.emulator.cluster.state.loopback_ranges import claim_free_block, share_block
+from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
 from podwire.emulator.cluster.state.sockets import (
     CONTROL_SUFFIX,
     RUN,
-    make_socket_folder,
-    remove_socket_folder,
-    socket_folder,
+    create_socket_directory,
+    remove_socket_directory,
+    socket_directory,
 )
 from podwire.emulator.cluster.supervisor.watched_process import identity
 
@@ -91,7 +91,7 @@ class ClusterDirectory:
         Raises UsageError if the cluster runs already or the directory cannot be written or has
         other files.
         """
-        self._refuse_other_files()
+        self._reject_other_files()
         self._take_lock(
             fcntl.LOCK_EX,
             f"cluster {self.name!r} is already running; take it down with "
@@ -182,7 +182,7 @@ class ClusterDirectory:
         ``names`` are the processes known so far.  Raises UsageError if ``podwire up`` has the
         directory, or it has other files.
         """
-        self._refuse_other_files()
+        self._reject_other_files()
         self._take_lock(
             fcntl.LOCK_SH,
             f"cluster {self.name!r} is already running (started by 'podwire up'); give this one "
@@ -200,7 +200,7 @@ class ClusterDirectory:
         except OSError as error:
             raise UsageError(f"{self.path}: cannot be written ({error.strerror})") from None
 
-    def _refuse_other_files(self) -> None:
+    def _reject_other_files(self) -> None:
         """Raise UsageError if the directory is not a cluster's, which may be removed.
 
         With ``PODWIRE_HOME=.``, it may be a project's folder that has the cluster's name.
@@ -223,13 +223,13 @@ class ClusterDirectory:
             os.chmod(self.path, 0o700)
         for part in FOLDERS:
             (self.path / part).mkdir(mode=0o700, parents=True, exist_ok=True)
-        make_socket_folder(self.path / RUN, names)
+        create_socket_directory(self.path / RUN, names)
         self._sockets = self.sockets
 
     @property
     def sockets(self) -> Path:
         """The folder of the control sockets; raises UsageError if another user has it now."""
-        return socket_folder(self.path / RUN)
+        return socket_directory(self.path / RUN)
 
     @property
     def supervisor_socket(self) -> Path:
@@ -379,7 +379,7 @@ class ClusterDirectory:
 
         Raises UsageError if the directory has other files or cannot be removed.
         """
-        self._refuse_other_files()
+        self._reject_other_files()
         if not (os.path.lexists(self.path) or self._lock_path.exists()):
             return
         try:
@@ -404,19 +404,19 @@ class ClusterDirectory:
             with contextlib.suppress(UsageError):
                 folders.append(self.sockets)
         for folder in folders:
-            remove_socket_folder(folder, os.fstat(self._lock).st_uid)
+            remove_socket_directory(folder, os.fstat(self._lock).st_uid)
 
-    def claim_block(self, last: int | None = None) -> int:
+    def claim_range(self, last: int | None = None) -> int:
         """Claim a free 127.X.0.0/16 for the cluster; raises UsageError if there is none.
 
         ``last`` is the one it had before, which it gets if possible.
         """
-        block, self._claim = claim_free_block(self.name, last)
-        return block
+        loopback_range, self._claim = claim_free_range(self.name, last)
+        return loopback_range
 
-    def share_block(self, block: int) -> None:
+    def share_range(self, loopback_range: int) -> None:
         """Share a block with other roles of the cluster; raises UsageError if it is not free."""
-        self._claim = share_block(block, self.path)
+        self._claim = share_range(loopback_range, self.path)
 
 
 def _exists(path: Path) -> bool:

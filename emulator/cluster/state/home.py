@@ -26,6 +26,6 @@ def cluster_directory(name: str) -> Path:
     return home() / name
 
 
-def image_folder() -> Path:
+def image_directory() -> Path:
     """Where the real images of all clusters are; no cluster can have this name."""
     return home() / ".images"

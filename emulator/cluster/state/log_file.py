@@ -47,9 +47,9 @@ class LogFile(logging.Handler):
         with contextlib.suppress(OSError):
             os.write(self._fd, line)
             if os.fstat(self._fd).st_size > self._max_bytes:
-                self._begin_anew()
+                self._rotate()
 
-    def _begin_anew(self) -> None:
+    def _rotate(self) -> None:
         old = os.fstat(self._fd)
         self._path.replace(former_log(self._path))
         new = _open(self._path)

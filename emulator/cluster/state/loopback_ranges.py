@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import (
-    FIRST_BLOCK,
-    LAST_BLOCK,
+    FIRST_RANGE,
+    LAST_RANGE,
     claim_address,
-    describe_block,
+    describe_range,
     loopback_is_routable,
-    preferred_block,
+    preferred_range,
 )
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ ENDING_S: Final = 5.0
 PAUSE_S: Final = 0.02
 
 
-def claim_free_block(name: str, last: int | None = None) -> tuple[int, socket.socket]:
+def claim_free_range(name: str, last: int | None = None) -> tuple[int, socket.socket]:
     """Claim a block for a whole cluster; raises UsageError if none is free.
 
     The block that is tried first is the cluster's last one or follows from its name, so that a
@@ -44,26 +44,26 @@ def claim_free_block(name: str, last: int | None = None) -> tuple[int, socket.so
     """
     if last is not None and (claim := _claim_again(last)) is not None:
         return last, claim
-    count = LAST_BLOCK - FIRST_BLOCK + 1
-    first = (last or preferred_block(name)) - FIRST_BLOCK
+    count = LAST_RANGE - FIRST_RANGE + 1
+    first = (last or preferred_range(name)) - FIRST_RANGE
     for step in range(count):
-        block = FIRST_BLOCK + (first + step) % count
-        claim = _bind(block, shared=False)
+        loopback_range = FIRST_RANGE + (first + step) % count
+        claim = _bind(loopback_range, shared=False)
         if claim is not None:
-            return block, claim
+            return loopback_range, claim
     _check_port()
     raise UsageError(f"all {count} loopback ranges are in use; take a cluster down first")
 
 
-def _claim_again(block: int) -> socket.socket | None:
+def _claim_again(loopback_range: int) -> socket.socket | None:
     """Claim a cluster's last block, which its own processes keep until the last has ended."""
     deadline = time.monotonic() + ENDING_S
-    while (claim := _bind(block, shared=False)) is None and time.monotonic() < deadline:
+    while (claim := _bind(loopback_range, shared=False)) is None and time.monotonic() < deadline:
         time.sleep(PAUSE_S)
     return claim
 
 
-def share_block(block: int, directory: Path) -> socket.socket:
+def share_range(loopback_range: int, directory: Path) -> socket.socket:
     """Claim a block, or share the claim with other roles of the cluster in ``directory``.
 
     Returns a socket that must stay open while this role uses the addresses.  Raises UsageError if
@@ -74,14 +74,14 @@ def share_block(block: int, directory: Path) -> socket.socket:
     try:
         fcntl.flock(claiming, fcntl.LOCK_EX)
         first = _is_alone(claimed)
-        claim = _bind(block, shared=not first)
+        claim = _bind(loopback_range, shared=not first)
         if claim is None:
             _check_port()
             raise UsageError(
-                f"{describe_block(block)}, the loopback range derived from this cluster's name, "
-                "is in use by another cluster, perhaps one with the same name in another "
-                "PODWIRE_HOME; choose another name with --cluster, and a separate etcd with "
-                "--etcd-endpoints"
+                f"{describe_range(loopback_range)}, the loopback range derived from this "
+                "cluster's name, is in use by another cluster, perhaps one with the same name in "
+                "another PODWIRE_HOME; choose another name with --cluster, and a separate etcd "
+                "with --etcd-endpoints"
             )
         # Other roles can bind the address from now on.  The shared lock tells them that the block
         # is claimed; this process holds it until it ends.
@@ -100,11 +100,11 @@ def _check_port() -> None:
     if not loopback_is_routable():
         return
     # The block after the last belongs to no cluster.
-    claim = _bind(LAST_BLOCK + 1, shared=False)
+    claim = _bind(LAST_RANGE + 1, shared=False)
     if claim is not None:
         claim.close()
         return
-    _, port = claim_address(LAST_BLOCK + 1)
+    _, port = claim_address(LAST_RANGE + 1)
     raise UsageError(
         f"another program is bound to UDP port {port} on all addresses, which clusters use to "
         f"claim their loopback ranges; find it with 'ss -ulnp sport = :{port}' and stop it, or "
@@ -125,13 +125,13 @@ def _is_alone(lock: int) -> bool:
     return True
 
 
-def _bind(block: int, *, shared: bool) -> socket.socket | None:
+def _bind(loopback_range: int, *, shared: bool) -> socket.socket | None:
     """Bind the UDP socket that claims a block, or return None if another cluster has it.
 
     Raises UsageError if loopback addresses cannot be bound.
     """
     claim = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    address = claim_address(block)
+    address = claim_address(loopback_range)
     try:
         if shared:
             claim.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -144,7 +144,7 @@ class End(Enum):
     FAILURE = "a failure"
 
 
-class Keeping(NamedTuple):
+class RetentionPolicy(NamedTuple):
     """Decides whether the files of a cluster stay after its end."""
 
     # It runs in a terminal, where Ctrl-C removes it.

@@ -32,7 +32,7 @@ ETCD_SOCKET: Final = "etcd.ctl"
 LONGEST_NAME: Final = 63
 
 
-def make_socket_folder(run: Path, names: Iterable[str]) -> None:
+def create_socket_directory(run: Path, names: Iterable[str]) -> None:
     """Create the folder ``run``, or the one it links to, for the sockets of these processes.
 
     It is a link only if necessary: containers that share the cluster's directory do not share
@@ -43,7 +43,7 @@ def make_socket_folder(run: Path, names: Iterable[str]) -> None:
         _link(run)
     if run.is_symlink():
         _make_again(run)
-        socket_folder(run)
+        socket_directory(run)
     elif _fits(run, needed):
         run.mkdir(mode=0o700, exist_ok=True)
     else:
@@ -53,7 +53,7 @@ def make_socket_folder(run: Path, names: Iterable[str]) -> None:
         )
 
 
-def socket_folder(run: Path) -> Path:
+def socket_directory(run: Path) -> Path:
     """The folder of the sockets; raises UsageError if it now belongs to another user."""
     try:
         folder = Path(os.readlink(run))
@@ -67,7 +67,7 @@ def socket_folder(run: Path) -> Path:
     return folder
 
 
-def remove_socket_folder(folder: Path, owner: int) -> None:
+def remove_socket_directory(folder: Path, owner: int) -> None:
     """Remove a folder that ``run`` links or linked to, if it is still private to ``owner``."""
     if folder.name.startswith(PREFIX) and _is_private(folder, owner):
         import shutil  # as tempfile below

@@ -125,7 +125,7 @@ def open_directory(
         stored = before_changes
     start, found = choose_start(stored, wanted, fresh=fresh)
     if start is Start.RESUMED:
-        directory.reopen(wanted.roles())
+        directory.reopen(wanted.components())
         said = (
             f"Cluster {name!r} resumes with all its objects, as after a reboot: pods restart at "
             "their addresses.\n'podwire up --fresh' starts empty."
@@ -143,7 +143,7 @@ def open_directory(
             f"  podwire start --name {aside}   resumes it\n"
             f"  podwire down --name {aside}    removes it"
         )
-    directory.make(wanted.roles())
+    directory.make(wanted.components())
     return start, said
 
 

@@ -16,11 +16,11 @@ class Caller:
     def __init__(self, answers: int) -> None:
         """``answers`` is the descriptor where it expects an exit code."""
         self.answers = answers
-        self.is_told = False
+        self.is_notified = False
 
-    def tell(self, exit_code: int) -> None:
+    def notify(self, exit_code: int) -> None:
         """Let it go on; this process goes on, too."""
-        self.is_told = True
+        self.is_notified = True
         with contextlib.suppress(OSError):  # it has ended
             os.write(self.answers, str(exit_code).encode())
         os.close(self.answers)

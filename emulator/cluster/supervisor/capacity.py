@@ -20,28 +20,30 @@ NODE_BYTES: Final = 7_500_000 if has_immortals() else 14_700_000
 PEER_BYTES: Final = 2_500 if has_immortals() else 4_400
 
 
-class Room(NamedTuple):
+class Capacity(NamedTuple):
     """What this process may still take; None where nothing limits it, or nothing says."""
 
     memory_bytes: int | None
     processes: int | None
 
 
-def shortage(nodes: int, room: Room, mesh_bytes: int = 0) -> str | None:
+def shortage(nodes: int, capacity: Capacity, mesh_bytes: int = 0) -> str | None:
     """One line that says what so many nodes take and what there is; None if they fit."""
     needed = SERVERS_BYTES + nodes * (NODE_BYTES + nodes * PEER_BYTES) + mesh_bytes
     lacks = []
-    if room.memory_bytes is not None and needed > room.memory_bytes:
-        lacks.append(f"{needed / 1e9:.2f} GB of memory ({room.memory_bytes / 1e9:.2f} GB are free)")
-    if room.processes is not None and SERVERS + nodes > room.processes:
-        lacks.append(f"{SERVERS + nodes} processes ({room.processes} are allowed)")
+    if capacity.memory_bytes is not None and needed > capacity.memory_bytes:
+        lacks.append(
+            f"{needed / 1e9:.2f} GB of memory ({capacity.memory_bytes / 1e9:.2f} GB are free)"
+        )
+    if capacity.processes is not None and SERVERS + nodes > capacity.processes:
+        lacks.append(f"{SERVERS + nodes} processes ({capacity.processes} are allowed)")
     if not lacks:
         return None
     takes = "1 node needs" if nodes == 1 else f"{nodes} nodes need"
     return f"{takes} about {' and '.join(lacks)}; starting anyway"
 
 
-def find_room(root: Path = Path("/")) -> Room:
+def find_capacity(root: Path = Path("/")) -> Capacity:
     """The least of what the machine has free and what control groups and ulimit allow."""
     memory = [
         int(line.split()[1]) * 1024
@@ -57,7 +59,7 @@ def find_room(root: Path = Path("/")) -> Room:
             memory.append(limit - sum(int(size) for name, size in stat if name == "anon"))
         running = sum(_numbers(group / "pids.current"))
         processes += [limit - running for limit in _numbers(group / "pids.max")]
-    return Room(min(memory, default=None), min(processes, default=None))
+    return Capacity(min(memory, default=None), min(processes, default=None))
 
 
 def _control_groups(root: Path) -> Iterator[Path]:

@@ -19,10 +19,10 @@ RESTART_FIRST_S: Final = 0.1
 
 
 @dataclass(slots=True)
-class RoleState:
+class ComponentState:
     """One process of the cluster; instants are monotonic seconds."""
 
-    role: str
+    component: str
     pid: int = 0
     ready: bool = False
     info: str = ""
@@ -34,7 +34,7 @@ class RoleState:
     backoff_s: float = RESTART_FIRST_S
     started_at: float = 0.0
     # A node of a crowd that has not read the others yet.
-    gathers: bool = False
+    waits_at_barrier: bool = False
     # It was removed from the cluster: its end is expected.
     is_leaving: bool = False
     # For the zygote, if it is a machine that no plan has.

@@ -1,6 +1,6 @@
 """The supervisor: starts the processes of a cluster, restarts those that crash, and stops all.
 
-It has one ``RoleState`` for each process, which ``status`` on its control socket shows.  If a
+It has one ``ComponentState`` for each process, which ``status`` on its control socket shows.  If a
 process cannot start because of bad input, the start of the cluster fails with its error.
 """
 
@@ -23,7 +23,7 @@ from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.spec.cluster_file import ROLES
 from podwire.emulator.cluster.state.resuming import End
-from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, RoleState
+from podwire.emulator.cluster.supervisor.component_state import RESTART_FIRST_S, ComponentState
 from podwire.emulator.cluster.supervisor.joining import SERVERS, Joining
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
@@ -95,14 +95,14 @@ class Supervisor:
         self._lifetime = lifetime or Lifetime()
         names = ["etcd"] if plan.embedded_etcd else []
         names += ["controlplane", *(node.spec.name for node in plan.nodes)]
-        self.roles = {name: RoleState(name) for name in names}
+        self.components = {name: ComponentState(name) for name in names}
         self.faults = FaultState()
         self._changed = asyncio.Event()
         self._stopping = asyncio.Event()
         self._up = False
         self._start = Start(
             plan,
-            self.roles,
+            self.components,
             on_progress,
             credentials,
             spawn=self.spawn,
@@ -116,7 +116,7 @@ class Supervisor:
         # What the zygote could not do for any role.
         self._broken: PodwireError | None = None
         self._restarts: dict[str, asyncio.TimerHandle] = {}
-        self._to_fork: deque[RoleState] = deque()
+        self._to_fork: deque[ComponentState] = deque()
         self._forks_in_flight = 0
         self._orphaned = False
         self._tasks: set[asyncio.Task[None]] = set()
@@ -197,17 +197,17 @@ class Supervisor:
             await self._changed.wait()
         return not self._stopping.is_set()
 
-    def spawn(self, state: RoleState) -> None:
+    def spawn(self, state: ComponentState) -> None:
         """Have the zygote start a role's process."""
-        self._restarts.pop(state.role, None)
+        self._restarts.pop(state.component, None)
         state.ready = False
         self._to_fork.append(state)
         self.topology.update()
         self._fork_next()
 
-    def cancel_restart(self, role: str) -> None:
+    def cancel_restart(self, component: str) -> None:
         """Leave a role that has ended as it is."""
-        if (restart := self._restarts.pop(role, None)) is not None:
+        if (restart := self._restarts.pop(component, None)) is not None:
             restart.cancel()
 
     def _fork_next(self) -> None:
@@ -215,13 +215,13 @@ class Supervisor:
             state = self._to_fork.popleft()
             self._forks_in_flight += 1
             state.started_at = time.monotonic()
-            log = str(self.plan.log(state.role))
-            request: dict[str, Any] = {"spawn": state.role, "log": log}
-            if state.gathers and self._start.is_gathering:
+            log = str(self.plan.log(state.component))
+            request: dict[str, Any] = {"spawn": state.component, "log": log}
+            if state.waits_at_barrier and self._start.is_at_barrier:
                 request["gathers"] = True
             if state.node is not None:
                 request["node"] = state.node
-            elif state.role not in ROLES:
+            elif state.component not in ROLES:
                 request["changes"] = changes(self._first_plan, self.plan)
             self._channel.send(msgpack.packb(request))
 
@@ -244,30 +244,32 @@ class Supervisor:
 
     def _handle(self, message: dict[str, Any]) -> None:
         match message:
-            case {"spawned": role, "pid": pid}:
+            case {"spawned": component, "pid": pid}:
                 self._forks_in_flight -= 1
-                if role in self.roles:
-                    self.roles[role].pid = pid
+                if component in self.components:
+                    self.components[component].pid = pid
                 else:  # its node has left since the request
                     os.kill(pid, signal.SIGKILL)
                 self._fork_next()
-            case {"ready": role} | {"failed": role} | {"exited": role} if role not in self.roles:
+            case {"ready": component} | {"failed": component} | {"exited": component} if (
+                component not in self.components
+            ):
                 pass
-            case {"ready": role, "pid": pid, "info": info}:
-                state = self.roles[role]
+            case {"ready": component, "pid": pid, "info": info}:
+                state = self.components[component]
                 state.pid, state.ready, state.info = pid, True, info
-                self._start.got_further(role)
-            case {"failed": role, "error": error}:
-                self.roles[role].error = error
-            case {"exited": role, "status": status}:
-                self._exited(self.roles[role], status)
+                self._start.got_further(component)
+            case {"failed": component, "error": error}:
+                self.components[component].error = error
+            case {"exited": component, "status": status}:
+                self._exited(self.components[component], status)
             case {"broken": error, "usage": usage}:
                 self._broken = UsageError(error) if usage else PodwireError(error)
             case _:
                 self._log.warning("unexpected message %r", message)
         self._changed.set()
 
-    def _exited(self, state: RoleState, status: int) -> None:
+    def _exited(self, state: ComponentState, status: int) -> None:
         code = os.waitstatus_to_exitcode(status)
         how = how_ended(code)
         state.pid, state.ready = 0, False
@@ -279,23 +281,23 @@ class Supervisor:
         error, state.error = state.error, ""
         if not self._up and code == 2 and error:
             # 2 means bad input (a port in use, an unwritable directory): a restart cannot help.
-            self._failure = f"{state.role}: {error}"
+            self._failure = f"{state.component}: {error}"
             return
         exit_ = f"{how}: {error}" if code > 0 and error else how
-        self._report_death(state.role)
+        self._report_death(state.component)
         state.repeated_exits = state.repeated_exits + 1 if exit_ == state.last_exit else 1
         state.last_exit = exit_
         if not self._up and error and state.repeated_exits == MAX_SAME_CRASHES:
-            self._crash_loop = f"{state.role} crashed {MAX_SAME_CRASHES} times with {error}"
+            self._crash_loop = f"{state.component} crashed {MAX_SAME_CRASHES} times with {error}"
             return
         wait_s = state.backoff_s
         if time.monotonic() - state.started_at >= STABLE_AFTER_S:
             wait_s, state.backoff_s = 0.0, RESTART_FIRST_S
         self._log.warning(
-            "%s exited (%s), restarting in %.1f s", state.role, state.last_exit, wait_s
+            "%s exited (%s), restarting in %.1f s", state.component, state.last_exit, wait_s
         )
         state.restarts += 1
-        self._restarts[state.role] = asyncio.get_running_loop().call_later(
+        self._restarts[state.component] = asyncio.get_running_loop().call_later(
             wait_s, self.spawn, state
         )
         state.backoff_s = min(state.backoff_s * 2, RESTART_MAX_S)
@@ -317,26 +319,28 @@ class Supervisor:
     def node_sockets(self) -> list[Path]:
         """The control sockets of nodes that answer."""
         names = [node.spec.name for node in self.plan.nodes]
-        return [self.plan.socket(name) for name in names if self.roles[name].ready]
+        return [self.plan.socket(name) for name in names if self.components[name].ready]
 
     async def _stop_all(self) -> None:
         self._stopping.set()
         self._to_fork.clear()
-        for state in self.roles.values():
+        for state in self.components.values():
             state.end_slowness()
         for handle in self._restarts.values():
             handle.cancel()
         self._restarts.clear()
         if self.plan.is_disposable:
-            for state in self.roles.values():
+            for state in self.components.values():
                 if state.pid:
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(state.pid, signal.SIGKILL)
         nodes = [node.spec.name for node in self.plan.nodes]
         for group in ([LAPTOP, *nodes], ["controlplane"], ["etcd"]):
-            await self.end_processes([self.roles[name] for name in group if name in self.roles])
+            await self.end_processes(
+                [self.components[name] for name in group if name in self.components]
+            )
 
-    async def end_processes(self, states: list[RoleState]) -> None:
+    async def end_processes(self, states: list[ComponentState]) -> None:
         """Send SIGTERM, and SIGKILL after the grace period."""
         for number, grace_s in ((signal.SIGTERM, STOP_GRACE_S), (signal.SIGKILL, STOP_GRACE_S)):
             signalled: set[int] = set()
@@ -359,7 +363,7 @@ class Supervisor:
             if not any(state.pid for state in states):
                 return
 
-    async def _poll_orphans(self, states: list[RoleState]) -> None:
+    async def _poll_orphans(self, states: list[ComponentState]) -> None:
         """Find out which processes have ended; normally the zygote reports it."""
         for state in states:
             if state.pid and has_ended(state.pid):
@@ -377,23 +381,25 @@ class Supervisor:
 
     async def _serve_restart(self, call: Call) -> int:
         """Kill one role with SIGKILL, so that it is restarted; returns its pid."""
-        state = self._role(call)
+        state = self._component(call)
         if state.injected is not None and state.fault:
             raise UsageError(state.injected.with_remedy())
         if not state.pid:
-            raise UsageError(f"{state.role} is not running")
+            raise UsageError(f"{state.component} is not running")
         os.kill(state.pid, signal.SIGKILL)
         return state.pid
 
-    def _role(self, call: Call) -> RoleState:
+    def _component(self, call: Call) -> ComponentState:
         name = call.param("role", str)
-        if name not in self.roles:
-            raise UsageError(f"unknown component {name!r} (available: {', '.join(self.roles)})")
-        return self.roles[name]
+        if name not in self.components:
+            raise UsageError(
+                f"unknown component {name!r} (available: {', '.join(self.components)})"
+            )
+        return self.components[name]
 
     async def _serve_fail(self, call: Call) -> None:
         """Inject a fault into one role's process until it is healed."""
-        state, fault = self._role(call), call.param("fault", str)
+        state, fault = self._component(call), call.param("fault", str)
         kinds = (CRASH, POWEROFF, HANG, SLOW)
         if fault not in kinds:
             raise UsageError(f"unknown fault {fault!r} (available: {', '.join(kinds)})")
@@ -402,18 +408,18 @@ class Supervisor:
         if state.injected is not None:
             raise UsageError(state.injected.with_remedy())
         delay_s = call.param("delay_s", float) if fault == SLOW else 0.0
-        state.injected = ProcessFault(fault, state.role, delay_s=delay_s)
+        state.injected = ProcessFault(fault, state.component, delay_s=delay_s)
         self._log.info("%s", state.injected)
         if fault == SLOW:
             slowing = slow_down(lambda: state.pid, delay_s)
-            state.slowing = asyncio.create_task(slowing, name=f"{state.role}.slow")
+            state.slowing = asyncio.create_task(slowing, name=f"{state.component}.slow")
             self.topology.update()
             return
-        self.cancel_restart(state.role)
+        self.cancel_restart(state.component)
         self.topology.update()
         if state.pid:
-            await begin_fault(fault, state.pid, self.plan.socket(state.role))
-        if self._listener is not None and (state.role, fault) == ("controlplane", "crash"):
+            await begin_fault(fault, state.pid, self.plan.socket(state.component))
+        if self._listener is not None and (state.component, fault) == ("controlplane", "crash"):
             with contextlib.suppress(OSError):
                 self._listener.shutdown(socket.SHUT_RDWR)
 
@@ -428,13 +434,13 @@ class Supervisor:
 
         While a server that it needs is at fault, it cannot be: then it has only been started.
         """
-        state = self._role(call)
-        needed = {*SERVERS} - {state.role, *call.param("healing", list, [])}
+        state = self._component(call)
+        needed = {*SERVERS} - {state.component, *call.param("healing", list, [])}
         state.end_slowness()
         self.topology.update()
         if state.injected is None:
             return
-        self._log.info("%s is healed", state.role)
+        self._log.info("%s is healed", state.component)
         if state.injected.keeps_state and state.pid:
             os.kill(state.pid, signal.SIGCONT)
             state.injected = None
@@ -452,9 +458,9 @@ class Supervisor:
 
     def _lacks_server(self, needed: Collection[str]) -> bool:
         """Whether one of these is at fault, so that no node can become ready."""
-        return any(name in self.roles and self.roles[name].fault for name in needed)
+        return any(name in self.components and self.components[name].fault for name in needed)
 
-    async def until_started(self, state: RoleState, needed: Collection[str] = ()) -> None:
+    async def until_started(self, state: ComponentState, needed: Collection[str] = ()) -> None:
         """Wait for a role that was added; raises PodwireError if it only crashes.
 
         It cannot be ready while one of the ``needed`` servers is at fault.
@@ -462,7 +468,8 @@ class Supervisor:
         while not (state.ready or self._stopping.is_set() or self._lacks_server(needed)):
             if state.repeated_exits >= MAX_SAME_CRASHES:
                 raise PodwireError(
-                    f"{state.role} does not start: {state.last_exit} (podwire logs {state.role})"
+                    f"{state.component} does not start: {state.last_exit} "
+                    f"(podwire logs {state.component})"
                 )
             self._changed.clear()
             await self._changed.wait()
@@ -473,17 +480,17 @@ class Supervisor:
             plan = replace(plan, nodes=(*plan.nodes, self.laptop))
         states: dict[str, State] = {}
         faults = [*self.faults.active]
-        for name, role in self.roles.items():
-            if role.is_leaving:
+        for name, component in self.components.items():
+            if component.is_leaving:
                 states[name] = "stopping"
-            elif not role.ready:
+            elif not component.ready:
                 states[name] = "crashed" if name in self._restarts else "starting"
-            if role.injected is not None:
-                faults.append(ActiveFault(role.injected))
+            if component.injected is not None:
+                faults.append(ActiveFault(component.injected))
         return with_state(plan.topology, states, faults)
 
     def status(self) -> ClusterStatus:
         """The document that ``podwire status -o json`` prints."""
         return status_document(
-            self.plan, self.roles, self.topology.current(), self._lifetime, is_up=self._up
+            self.plan, self.components, self.topology.current(), self._lifetime, is_up=self._up
         )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.plan import MAX_ADDED, free_hosts, kubelet_hosts
-from podwire.emulator.cluster.supervisor.component_state import RoleState
+from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP, introduce_nodes, plan_laptop
 from podwire.emulator.cluster.supervisor.membership import (
     add_node,
@@ -69,7 +69,7 @@ class Joining:
         plan = add_node(supervisor.plan, wanted, ip)
         name = plan.nodes[-1].spec.name
         supervisor.plan = plan
-        state = supervisor.roles[name] = RoleState(name)
+        state = supervisor.components[name] = ComponentState(name)
         self._log.info("%s joins", name)
         supervisor.spawn(state)
         if plan.spec.network.discovers_nodes:
@@ -83,7 +83,7 @@ class Joining:
         """Raise UsageError unless nodes with these names and addresses can all be added."""
         plan = self._supervisor.plan
         for name, ip in additions:
-            if name == LAPTOP in self._supervisor.roles:
+            if name == LAPTOP in self._supervisor.components:
                 raise UsageError(f"this cluster already has a {LAPTOP}; choose another name")
             if free_hosts(plan, 1)[0] not in self._certified:
                 raise UsageError(
@@ -97,13 +97,13 @@ class Joining:
         """Start the laptop if it does not run yet; returns its control socket."""
         self._check_up()
         supervisor = self._supervisor
-        if LAPTOP not in supervisor.roles:
+        if LAPTOP not in supervisor.components:
             supervisor.laptop = plan_laptop(supervisor.plan)
             fields = zygote_fields(supervisor.laptop)
             supervisor.plan.node_root(LAPTOP).mkdir(parents=True, exist_ok=True)
-            state = supervisor.roles[LAPTOP] = RoleState(LAPTOP, node=fields)
+            state = supervisor.components[LAPTOP] = ComponentState(LAPTOP, node=fields)
             supervisor.spawn(state)
-        await supervisor.until_started(supervisor.roles[LAPTOP])
+        await supervisor.until_started(supervisor.components[LAPTOP])
         await introduce_nodes(supervisor.plan)
         return str(supervisor.plan.socket(LAPTOP))
 
@@ -124,7 +124,7 @@ class Joining:
             if name not in nodes:
                 raise UsageError(f"unknown node {name!r} (available: {', '.join(nodes)})")
             remove_node(supervisor.plan, name)  # it refuses the last one
-            state = supervisor.roles[name]
+            state = supervisor.components[name]
             state.is_leaving = True
             state.end_slowness()
             supervisor.cancel_restart(name)
@@ -137,7 +137,7 @@ class Joining:
             if warning := await release_node(supervisor.plan, nodes[name]):
                 self._log.warning("%s", warning)
             supervisor.plan = remove_node(supervisor.plan, name)  # others may have joined meanwhile
-            del supervisor.roles[name]
+            del supervisor.components[name]
             supervisor.topology.update()
             await forget_node(supervisor.node_sockets(), nodes[name])
             await asyncio.to_thread(delete_files, supervisor.plan.node_root(name), volumes)

@@ -39,7 +39,7 @@ def plan_laptop(plan: ClusterPlan) -> NodePlan:
     if ip is None:
         raise UsageError(f"nodeNetwork.cidr: {network} has no address left for a laptop")
     laptop = NodeSpec(LAPTOP, ip, network, spec.gateway, has_kubelet=False, is_client=True)
-    return replace(plan.nodes[0], spec=laptop, host=f"127.{plan.block}.0.{HOST_OFFSET}")
+    return replace(plan.nodes[0], spec=laptop, host=f"127.{plan.loopback_range}.0.{HOST_OFFSET}")
 
 
 async def introduce_nodes(plan: ClusterPlan) -> None:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.open_files import AcceptFailures, raise_limit
-from podwire.emulator.cluster.components.table import RoleTable
+from podwire.emulator.cluster.components.table import ComponentTable
 from podwire.emulator.cluster.spec.plan import kubelet_hosts, make_plan
 from podwire.emulator.cluster.spec.request import Record
 from podwire.emulator.cluster.state.admin_kubeconfig import update_kubeconfig
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.request import Request
     from podwire.emulator.cluster.state.credentials import Basis
     from podwire.emulator.cluster.state.directory import ClusterDirectory
-    from podwire.emulator.cluster.state.resuming import Keeping
+    from podwire.emulator.cluster.state.resuming import RetentionPolicy
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
@@ -71,9 +71,9 @@ def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) ->
     """
     with _report_unwritable(directory.path):
         last = read_record(directory.path)
-        block = directory.claim_block(None if last is None else last.block)
-        write_record(directory.path, Record(request, block))
-        return make_plan(spec, directory.path, block, directory.sockets)
+        loopback_range = directory.claim_range(None if last is None else last.loopback_range)
+        write_record(directory.path, Record(request, loopback_range))
+        return make_plan(spec, directory.path, loopback_range, directory.sockets)
 
 
 @contextlib.contextmanager
@@ -148,13 +148,13 @@ def supervise(
     on_up: Callable[[ClusterStatus], None],
     lifetime: Lifetime,
     on_down: Callable[[], None] = lambda: None,
-    keeping: Keeping,
+    retention: RetentionPolicy,
     private_descriptors: tuple[int, ...] = (),
     abort_descriptor: int | None = None,
 ) -> Ended:
     """Run the cluster until a signal, ``podwire down`` or ``stop``, or the end of its ``lifetime``.
 
-    All its processes are gone when this returns or raises, and its files, too, unless ``keeping``
+    All its processes are gone when this returns or raises, and its files, too, unless ``retention``
     says otherwise.  The logs of a cluster that failed stay in any case; the PodwireError has their
     path.  ``private_descriptors`` are closed in the forked processes.
     ``abort_descriptor`` becomes readable when the process that waits for the cluster to come up has
@@ -166,11 +166,11 @@ def supervise(
     zygote: int | None = None
     credentials: Helper | None = None
     listener: socket.socket | None = None
-    is_kept = keeping.keeps(End.FAILURE, was_up=False)
+    is_kept = retention.keeps(End.FAILURE, was_up=False)
 
     def ended(end: End, was_up: bool) -> None:
         nonlocal is_kept
-        is_kept = keeping.keeps(end, was_up=was_up) and directory.has_files()
+        is_kept = retention.keeps(end, was_up=was_up) and directory.has_files()
 
     def going_down() -> None:
         # Whoever is suspended would neither end nor report the end of others.
@@ -185,10 +185,10 @@ def supervise(
         # The API server's: while that starts again, its clients wait instead of being refused.
         with contextlib.suppress(OSError):  # the API server tries again and reports the error
             listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
-        roles = RoleTable(plan, listener)
+        components = ComponentTable(plan, listener)
         inherited = directory.lock_for_processes()
         try:
-            channel, zygote = start_zygote(roles.run_child, close, roles.preparations())
+            channel, zygote = start_zygote(components.run_child, close, components.preparations())
         finally:
             os.close(inherited)
         if AUTHORITY not in sys.modules:

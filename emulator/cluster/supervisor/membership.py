@@ -100,7 +100,7 @@ def _store(plan: ClusterPlan) -> None:
     if record is None:
         return
     entries = tuple(map(node_entry, plan.spec.nodes))
-    changed = Record(record.request._replace(changed_nodes=entries), record.block)
+    changed = Record(record.request._replace(changed_nodes=entries), record.loopback_range)
     write_record(plan.directory, changed)
 
 

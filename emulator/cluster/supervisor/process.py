@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
     from pathlib import Path
 
-    Role = Callable[[RoleEnv], Coroutine[Any, Any, None]]
+    Component = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
 # Errors of files that another try does not mend: no room, or no permission.
 _LASTING: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EACCES})
@@ -69,8 +69,8 @@ def _shorten_http_errors(record: logging.LogRecord) -> bool:
     return True
 
 
-def run_role(
-    role: Role,
+def run_component(
+    component: Component,
     *,
     name: str,
     on_ready: Callable[[str], None],
@@ -92,7 +92,7 @@ def run_role(
     env = RoleEnv(real_clock(), real_rng(), log, on_ready, notices, PeerUidCheck(log))
     began_at = env.clock.monotonic()
     try:
-        stopped_by = asyncio.run(_run_until_stopped(role, env, lifeline))
+        stopped_by = asyncio.run(_run_until_stopped(component, env, lifeline))
     except BaseExceptionGroup as group:
         return _report(_first(group), log, on_failed)
     except (Exception, asyncio.CancelledError) as error:
@@ -101,11 +101,11 @@ def run_role(
     return 0
 
 
-async def _run_until_stopped(role: Role, env: RoleEnv, lifeline: int | None) -> str:
+async def _run_until_stopped(component: Component, env: RoleEnv, lifeline: int | None) -> str:
     """Run the role; returns the name of the signal or event that ended it."""
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(AcceptFailures(env.log))
-    task = asyncio.create_task(role(env), name=env.log.name)
+    task = asyncio.create_task(component(env), name=env.log.name)
     stopped_by = ""
 
     def stop(by: str) -> None:

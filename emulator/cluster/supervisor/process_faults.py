@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import NodePlan
 
 # Nodes answer within milliseconds; one that does not is killed all the same.
-ANSWER_TIMEOUT_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 1.0
 
 
 async def begin_fault(kind: str, pid: int, control_socket: Path) -> None:
@@ -64,5 +64,5 @@ async def give_back(control_socket: Path) -> None:
 async def _call(control_socket: Path, call: Callable[[NodeClient], Awaitable[None]]) -> None:
     """Call a node, if it answers."""
     with contextlib.suppress(PodwireError, OSError):
-        async with asyncio.timeout(ANSWER_TIMEOUT_S), NodeClient(control_socket) as client:
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S), NodeClient(control_socket) as client:
             await call(client)

@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.component_state import RoleState
+    from podwire.emulator.cluster.supervisor.component_state import ComponentState
 
 # A start fails if it gets no further for so long.
 START_TIMEOUT_S: Final = 120.0
 # How often a start that lasts is reported again, and how long a node gets to say what it lacks.
 REPORT_S: Final = 2.0
-ANSWER_S: Final = 1.0
+RESPONSE_TIMEOUT_S: Final = 1.0
 # Roles that an error names.
 MAX_NAMED: Final = 5
 # Nodes that start at a time.  More would only wait longer for the processors, and choose the same
@@ -32,7 +32,7 @@ MAX_NAMED: Final = 5
 AT_ONCE: Final = 16
 # Nodes that read the others at a time: the more of them connect together, the fewer times each of
 # their neighbours wakes.  etcd holds an answer for each.
-TOLD_AT_ONCE: Final = 64
+NOTIFY_CONCURRENCY: Final = 64
 
 
 class Step(NamedTuple):
@@ -49,11 +49,11 @@ class Start:
     def __init__(
         self,
         plan: ClusterPlan,
-        roles: Mapping[str, RoleState],
+        components: Mapping[str, ComponentState],
         on_step: Callable[[Step], None],
         credentials: Callable[[], Awaitable[None]] | None,
         *,
-        spawn: Callable[[RoleState], None],
+        spawn: Callable[[ComponentState], None],
         until: Callable[[Callable[[], bool]], Awaitable[bool]],
         wake: Callable[[], None],
     ) -> None:
@@ -62,7 +62,7 @@ class Start:
         It returns False if the cluster stops meanwhile.
         """
         self._plan = plan
-        self._roles = roles
+        self._components = components
         self._on_step = on_step
         self._credentials = credentials
         self._spawn, self._until, self._wake = spawn, until, wake
@@ -70,7 +70,7 @@ class Start:
         self._steps: set[str] = set()
         waits_for_others = any(node.spec.joins_last for node in plan.nodes)
         # Nodes that are forked now have to be told when all are there.
-        self.is_gathering = (
+        self.is_at_barrier = (
             len(plan.nodes) > AT_ONCE and plan.spec.network.can_gather and not waits_for_others
         )
 
@@ -97,41 +97,41 @@ class Start:
 
     async def _start_all(self) -> None:
         # etcd first: all others need it at once, and it is ready in milliseconds.
-        etcd = [state for name, state in self._roles.items() if name == "etcd"]
+        etcd = [state for name, state in self._components.items() if name == "etcd"]
         for state in etcd:
             self._spawn(state)
         if self._credentials is not None:
             await self._credentials()
         if not await self._until_ready(etcd):
             return
-        begun: list[RoleState] = []
-        for state in [state for name, state in self._roles.items() if name != "etcd"]:
-            if self.is_gathering and not await self._until_ready(begun, but=AT_ONCE):
+        begun: list[ComponentState] = []
+        for state in [state for name, state in self._components.items() if name != "etcd"]:
+            if self.is_at_barrier and not await self._until_ready(begun, but=AT_ONCE):
                 return
-            state.gathers = self.is_gathering and state.role not in ROLES
+            state.waits_at_barrier = self.is_at_barrier and state.component not in ROLES
             self._spawn(state)
             begun.append(state)
-        if await self._until_ready(begun) and self.is_gathering:
-            self.is_gathering = False
+        if await self._until_ready(begun) and self.is_at_barrier:
+            self.is_at_barrier = False
             await self._introduce()
             await self._until_ready(begun)
 
-    async def _until_ready(self, states: Sequence[RoleState], but: int = 0) -> bool:
+    async def _until_ready(self, states: Sequence[ComponentState], but: int = 0) -> bool:
         return await self._until(lambda: sum(not state.ready for state in states) <= but)
 
     async def _introduce(self) -> None:
         """Tell each node that all are there; returns when they have their routes."""
         # Nodes can connect only when both ends have been told.
-        connecting = await self._ask_all(self._alone(), NodeClient.all_are_there)
-        await self._ask_all(connecting, NodeClient.until_connected)
+        connecting = await self._call_all(self._alone(), NodeClient.all_are_there)
+        await self._call_all(connecting, NodeClient.until_connected)
 
-    async def _ask_all(
+    async def _call_all(
         self, names: Sequence[str], method: Callable[[NodeClient], Awaitable[bool | None]]
     ) -> list[str]:
         """Call some at a time; returns those that have answered that they are not done."""
         waiting, unanswered, not_done = iter(names), set(names), list[str]()
 
-        async def ask() -> None:
+        async def call() -> None:
             for name in waiting:
                 answer = None
                 # One that has crashed reads the others when it starts again.
@@ -140,59 +140,61 @@ class Start:
                         answer = await method(node)
                 if answer:
                     not_done.append(name)
-                elif name in self._roles:
-                    self._roles[name].gathers = False
+                elif name in self._components:
+                    self._components[name].waits_at_barrier = False
                 unanswered.remove(name)
                 self.got_further(f"{method.__name__} of {name}")
                 self._wake()
 
-        tasks = [asyncio.create_task(ask(), name="start.introduce") for _ in range(TOLD_AT_ONCE)]
+        tasks = [
+            asyncio.create_task(call(), name="start.introduce") for _ in range(NOTIFY_CONCURRENCY)
+        ]
         try:
             return not_done if await self._until(lambda: not unanswered) else []
         finally:
             for task in tasks:
                 task.cancel()
 
-    def _control(self, role: str) -> NodeClient:
-        return NodeClient(self._plan.socket(role))
+    def _control(self, component: str) -> NodeClient:
+        return NodeClient(self._plan.socket(component))
 
-    def _late(self) -> list[str]:
+    def _pending(self) -> list[str]:
         """The roles that are not ready, servers first."""
-        return [name for name, state in self._roles.items() if not state.ready]
+        return [name for name, state in self._components.items() if not state.ready]
 
     def _alone(self) -> list[str]:
-        return [name for name, state in self._roles.items() if state.gathers]
+        return [name for name, state in self._components.items() if state.waits_at_barrier]
 
     def _report(self, lacks: Sequence[str] = ()) -> None:
         """``lacks`` are the daemons that the first late role waits for."""
-        late, nodes = self._late(), {node.name for node in self._plan.spec.nodes}
-        ready = len(nodes.difference(late))
+        pending, nodes = self._pending(), {node.name for node in self._plan.spec.nodes}
+        ready = len(nodes.difference(pending))
         if lacks:
-            late[0] += f" ({', '.join(lacks)})"
-        if not late and (alone := self._alone()):
-            late = [f"the routes of {len(alone)} nodes"]
-        self._on_step(Step(ready, len(nodes), _named(late, 1)))
+            pending[0] += f" ({', '.join(lacks)})"
+        if not pending and (alone := self._alone()):
+            pending = [f"the routes of {len(alone)} nodes"]
+        self._on_step(Step(ready, len(nodes), _named(pending, 1)))
 
     async def _keep_reporting(self) -> None:
         while True:
             await asyncio.sleep(REPORT_S)
-            first = self._late()[:1]
+            first = self._pending()[:1]
             lacks: Sequence[str] = ()
             for name in first:
                 # Servers have no control socket, and a node that has just begun has none yet.
                 with contextlib.suppress(PodwireError, OSError):
-                    async with asyncio.timeout(ANSWER_S), self._control(name) as node:
+                    async with asyncio.timeout(RESPONSE_TIMEOUT_S), self._control(name) as node:
                         lacks = (await node.status())["waiting_for"]
-            self._report(lacks if first == self._late()[:1] else ())
+            self._report(lacks if first == self._pending()[:1] else ())
 
     def _stalled(self) -> str:
         """The roles that are not ready, and the last line in the log of the first of them."""
-        late = self._late() or self._alone()
+        pending = self._pending() or self._alone()
         lines = ""
         with contextlib.suppress(OSError):
-            lines = self._plan.log(late[0]).read_text(errors="replace").strip()
-        last = f"; last log line of {late[0]}: {lines.splitlines()[-1]}" if lines else ""
-        return f"not ready within {START_TIMEOUT_S:.0f} s: {_named(late, MAX_NAMED)}{last}"
+            lines = self._plan.log(pending[0]).read_text(errors="replace").strip()
+        last = f"; last log line of {pending[0]}: {lines.splitlines()[-1]}" if lines else ""
+        return f"not ready within {START_TIMEOUT_S:.0f} s: {_named(pending, MAX_NAMED)}{last}"
 
 
 def _named(names: Sequence[str], most: int) -> str:

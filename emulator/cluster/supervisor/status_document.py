@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan, NodePlan
-    from podwire.emulator.cluster.supervisor.component_state import RoleState
+    from podwire.emulator.cluster.supervisor.component_state import ComponentState
     from podwire.emulator.cluster.supervisor.lifetime import Lifetime
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.net.topology import Topology
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def status_document(
     plan: ClusterPlan,
-    roles: Mapping[str, RoleState],
+    components: Mapping[str, ComponentState],
     topology: Topology,
     lifetime: Lifetime | None,
     *,
@@ -28,7 +28,7 @@ def status_document(
     """The document that ``podwire status -o json`` prints."""
 
     def process(name: str) -> dict[str, Any]:
-        state = roles[name]
+        state = components[name]
         return {
             "pid": state.pid,
             "ready": state.ready and not state.fault,

@@ -61,11 +61,11 @@ ORPHAN_GRACE_S: Final = 3.0
 class Child:
     """A forked role's name, lifeline, log file and connection to the supervisor."""
 
-    __slots__ = ("_channel", "changes", "gathers", "lifeline", "log", "node", "role")
+    __slots__ = ("_channel", "changes", "component", "gathers", "lifeline", "log", "node")
 
     def __init__(
         self,
-        role: str,
+        component: str,
         channel: socket.socket,
         lifeline: int,
         log: str,
@@ -83,16 +83,16 @@ class Child:
         self.gathers = gathers
         self.node = node
         self.changes = changes
-        self.role = role
+        self.component = component
         self._channel = channel
         self.lifeline = lifeline
         self.log = log
 
     def ready(self, info: str) -> None:
-        self._send({"ready": self.role, "pid": os.getpid(), "info": info})
+        self._send({"ready": self.component, "pid": os.getpid(), "info": info})
 
     def failed(self, error: str) -> None:
-        self._send({"failed": self.role, "pid": os.getpid(), "error": error[:MAX_ERROR_CHARS]})
+        self._send({"failed": self.component, "pid": os.getpid(), "error": error[:MAX_ERROR_CHARS]})
 
     def _send(self, message: Mapping[str, Any]) -> None:
         # If the supervisor has ended, the lifeline ends this process, too.
@@ -214,8 +214,12 @@ class _Zygote:
             gc.enable()
 
     def _spawn(self, request: Mapping[str, Any], wake: tuple[int, int]) -> None:
-        role = request["spawn"]
-        step = self._steps.index(role if role in self._steps else NODES) if self._steps else -1
+        component = request["spawn"]
+        step = (
+            self._steps.index(component if component in self._steps else NODES)
+            if self._steps
+            else -1
+        )
         self._prepare(step)
         # Blocked until the child no longer ignores SIGTERM, or an early one would be lost.
         signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
@@ -224,22 +228,22 @@ class _Zygote:
         except OSError as error:
             # Too many processes or too little memory: only this role fails.
             signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
-            self._send({"spawned": role, "pid": 0})
-            self._send({"failed": role, "pid": 0, "error": _cannot_fork(error)})
-            self._send({"exited": role, "pid": 0, "status": FORK_FAILED})
+            self._send({"spawned": component, "pid": 0})
+            self._send({"failed": component, "pid": 0, "error": _cannot_fork(error)})
+            self._send({"exited": component, "pid": 0, "status": FORK_FAILED})
             return
         if pid == 0:
             signal.set_wakeup_fd(-1)
             for descriptor in (*wake, self._lifeline_write):
                 os.close(descriptor)
-            self._run_role(role, request)
+            self._run_component(component, request)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
-        self._children[pid] = role
-        self._send({"spawned": role, "pid": pid})
-        if role in self._steps:
+        self._children[pid] = component
+        self._send({"spawned": component, "pid": pid})
+        if component in self._steps:
             self._prepare(step + 1)
 
-    def _run_role(self, role: str, request: Mapping[str, Any]) -> NoReturn:
+    def _run_component(self, component: str, request: Mapping[str, Any]) -> NoReturn:
         log_path = request["log"]
         status = 1
         try:
@@ -252,16 +256,18 @@ class _Zygote:
                 os.makedirs(os.path.dirname(log_path), mode=0o700, exist_ok=True)
                 log = os.open(log_path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
             except OSError as error:
-                Child(role, self._channel, -1, log_path).failed(f"{log_path}: {error.strerror}")
+                Child(component, self._channel, -1, log_path).failed(
+                    f"{log_path}: {error.strerror}"
+                )
                 os._exit(CANNOT_START)
             os.dup2(null, 0)
             os.dup2(log, 1)
             os.dup2(log, 2)
             os.close(null)
             os.close(log)
-            _name_process(f"podwire {role}")
+            _name_process(f"podwire {component}")
             child = Child(
-                role,
+                component,
                 self._channel,
                 self._lifeline_read,
                 log_path,
@@ -288,8 +294,8 @@ class _Zygote:
                 return
             if pid == 0:
                 return
-            role = self._children.pop(pid)
-            self._send({"exited": role, "pid": pid, "status": status})
+            component = self._children.pop(pid)
+            self._send({"exited": component, "pid": pid, "status": status})
 
     def _end_children(self) -> None:
         for pid in self._children:

@@ -28,7 +28,7 @@ from podwire.emulator.cluster.components.controlplane import run_controlplane
 from podwire.emulator.cluster.components.nodes import node_configs
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.state.credentials import ADMIN
-from podwire.emulator.cluster.supervisor.component_state import RoleState
+from podwire.emulator.cluster.supervisor.component_state import ComponentState
 from podwire.emulator.cluster.supervisor.status_document import status_document
 from podwire.emulator.cluster.virtual.faults import HostFaults
 from podwire.emulator.cluster.virtual.hosts import Component, NodeHost, Site, etcd_host
@@ -119,7 +119,7 @@ class VirtualCluster:
         """Return the supervisor's status document."""
         failed = self.failed.active
         states = {
-            name: RoleState(name, ready=each.is_ready, injected=failed.get(name))
+            name: ComponentState(name, ready=each.is_ready, injected=failed.get(name))
             for name, each in self.components.items()
         }
         topology = self._supervisor.topology.current()

@@ -51,7 +51,7 @@ def simulated_plan(spec: ClusterSpec, directory: Path) -> SimulatedPlan:
         spec,
         directory,
         directory / RUN,
-        block=0,
+        loopback_range=0,
         etcd_endpoints=(f"http://{ETCD_HOST}:{ETCD_PORT}",),
         etcd_host=ETCD_HOST,
         etcd_port=ETCD_PORT,

@@ -13,7 +13,7 @@ import os
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.host.sockets.listener import UnixListener
-from podwire.healthcheck import FIRST_ANSWER, LATER_ANSWER, VARIABLE
+from podwire.healthcheck import FIRST_RESPONSE, LATER_RESPONSE, VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -42,7 +42,7 @@ async def _run(role: Role, path: str, env: RoleEnv) -> None:
         await is_ready.wait()
         if not reader.at_eof():  # else the check has given up
             answers += 1
-            writer.write(FIRST_ANSWER if answers == 1 else LATER_ANSWER)
+            writer.write(FIRST_RESPONSE if answers == 1 else LATER_RESPONSE)
         writer.close()
 
     listener = UnixListener(path, 0o600)

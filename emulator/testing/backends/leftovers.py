@@ -22,7 +22,7 @@ from podwire.emulator.cluster.supervisor.watched_process import has_ended
 FOLDER: Final = "podwire-virtual-"
 
 
-def make_folder() -> Path:
+def create_directory() -> Path:
     """A folder for a cluster of this process."""
     return Path(tempfile.mkdtemp(prefix=f"{FOLDER}{os.getpid()}-"))
 

@@ -19,12 +19,12 @@ _warm: WarmProcess | None = None
 _starts = 0
 
 
-def begin_podwire(verb: str, *options: str) -> Running | None:
+def begin_podwire(subcommand: str, *options: str) -> Running | None:
     """Begin to run a verb in the warm process, for ``complete``.
 
     None if there is none yet: ``run_podwire`` and ``run_podwire_now`` can do it.
     """
-    return _started_warm((verb, *options), _environment())
+    return _started_warm((subcommand, *options), _environment())
 
 
 def complete(running: Running) -> str:
@@ -51,13 +51,13 @@ async def complete_later(running: Running) -> str:
     return _result(*ended)
 
 
-async def run_podwire(verb: str, *options: str) -> str:
+async def run_podwire(subcommand: str, *options: str) -> str:
     """Run a verb of the command line in a process of its own; returns its output.
 
     Raises UsageError or PodwireError with what it says when it fails.
     """
     process = await asyncio.create_subprocess_exec(
-        *_command(verb, options),
+        *_command(subcommand, options),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.PIPE,
@@ -72,10 +72,10 @@ async def run_podwire(verb: str, *options: str) -> str:
     return _result(process.returncode or 0, out, err)
 
 
-def run_podwire_now(verb: str, *options: str) -> str:
+def run_podwire_now(subcommand: str, *options: str) -> str:
     """The same for code that is not asynchronous."""
     done = subprocess.run(
-        _command(verb, options),
+        _command(subcommand, options),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         env=_environment(),
@@ -106,8 +106,8 @@ def _started_warm(argv: tuple[str, ...], environment: dict[str, str]) -> Running
     return _warm.start(argv, environment)
 
 
-def _command(verb: str, options: tuple[str, ...]) -> tuple[str, ...]:
-    return sys.executable, "-m", "podwire", verb, *options
+def _command(subcommand: str, options: tuple[str, ...]) -> tuple[str, ...]:
+    return sys.executable, "-m", "podwire", subcommand, *options
 
 
 def _result(code: int, out: bytes, err: bytes) -> str:

@@ -17,7 +17,7 @@ from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
-from podwire.emulator.testing.backends.leftovers import make_folder, remove_leftovers
+from podwire.emulator.testing.backends.leftovers import create_directory, remove_leftovers
 from podwire.emulator.testing.backends.machines import Machines, not_running
 from podwire.emulator.testing.observed import Completed
 from podwire.emulator.userland.shell.context import Buffer, Pipe
@@ -58,7 +58,7 @@ class Simulated(Machines):
                 '@pytest.mark.podwire(time="virtual", seed=…)'
             )
         remove_leftovers()
-        self._folder = make_folder()
+        self._folder = create_directory()
         world = World.of(loop)
         try:
             self._cluster = await VirtualCluster.start(world, self._spec, self._folder)

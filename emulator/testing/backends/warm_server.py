@@ -72,7 +72,7 @@ class _Server:
             watched = [self._requests.fileno(), self._owner, *self._commands]
             readable, _, _ = select.select(watched, [], [])
             for command in self._commands.keys() & set(readable):
-                self._tell_end(command)
+                self._report_exit(command)
             if self._owner in readable:
                 return
             if self._requests.fileno() in readable:
@@ -97,7 +97,7 @@ class _Server:
         self._commands[calls.pidfd_open(pid)] = pid, answers
         os.write(answers, str(pid).encode())
 
-    def _tell_end(self, command: int) -> None:
+    def _report_exit(self, command: int) -> None:
         pid, answers = self._commands.pop(command)
         os.close(command)
         _, status = os.waitpid(pid, 0)
@@ -137,8 +137,7 @@ def _import_all() -> None:
     for module in MODULES:
         importlib.import_module(module)
     from podwire.agents.apiserver.definitions import shapes
-    from podwire.emulator.cluster.components import control_plane_process
-    from podwire.emulator.cluster.components import preload
+    from podwire.emulator.cluster.components import control_plane_process, preload
 
     control_plane_process.import_code()
     network.control_plane()

@@ -40,7 +40,7 @@ async def _lifespan(app: AsgiApp) -> AsyncGenerator[None]:
     scope = {"type": "lifespan", "asgi": VERSION, "state": {}}
     running = asyncio.ensure_future(app(scope, events.get, answers.put))
 
-    async def tell(phase: str) -> None:
+    async def notify(phase: str) -> None:
         await events.put({"type": f"lifespan.{phase}"})
         answer = asyncio.ensure_future(answers.get())
         await asyncio.wait({answer, running}, return_when=asyncio.FIRST_COMPLETED)
@@ -50,10 +50,10 @@ async def _lifespan(app: AsgiApp) -> AsyncGenerator[None]:
             raise PodwireError(f"the application's {phase} failed: {answer.result()['message']}")
 
     try:
-        await tell("startup")
+        await notify("startup")
         yield
         if not running.done():
-            await tell("shutdown")
+            await notify("shutdown")
     finally:
         running.cancel()
         # An application that has no lifespan raises: that says so.

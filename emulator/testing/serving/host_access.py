@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
 
-async def open_way(network: AsyncioNetwork, address: str, port: int) -> asyncio.Server:
+async def open_forwarder(network: AsyncioNetwork, address: str, port: int) -> asyncio.Server:
     """Listen at a free port of the loopback; connections go on from ``network``."""
     relays = Relays(logging.getLogger("podwire"), logging.DEBUG)
     dial = functools.partial(network.create_connection, host=address, port=port)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 # Between SIGTERM and SIGKILL, when the test has left the program.
 GRACE_S: Final = 5.0
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 # Not by PYTHONPATH, which the program would have, too.
 PODWIRE: Final = (
     sys.executable,
@@ -58,7 +58,7 @@ async def until_listening(process: Process, network: AsyncioNetwork, port: int) 
         try:
             _, writer = await network.open_connection("127.0.0.1", port)
         except OSError:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             continue
         writer.close()
         return

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import podwire
 from podwire import Cluster
 from podwire.emulator.testing.cleaning import Snapshot
-from podwire.emulator.testing.cluster_pool import Stock
+from podwire.emulator.testing.cluster_pool import ClusterPool
 from tests.bench.trees import FIRST_RELEASE, tree
 from tests.support.processor_time import adopt_orphans, processor_s
 
@@ -131,17 +131,17 @@ def fresh_clusters(first: Tree) -> None:
 
 def waited_for_clusters(test_s: float) -> list[float]:
     """The seconds that tests of some length wait for set-up and tear-down."""
-    stock, settings, waited = Stock(), {"nodes": 3}, []
+    pool, settings, waited = ClusterPool(), {"nodes": 3}, []
     for _ in range(ROUNDS):
         began_at = time.monotonic()
-        cluster = stock.take(settings)
-        stock.prepare(settings)
+        cluster = pool.take(settings)
+        pool.prepare(settings)
         up_at = time.monotonic()
         time.sleep(test_s)  # the test
         over_at = time.monotonic()
-        stock.give_back(cluster)
+        pool.give_back(cluster)
         waited.append(up_at - began_at + time.monotonic() - over_at)
-    stock.close()
+    pool.close()
     return waited[1:]
 
 

@@ -14,7 +14,7 @@ from podwire.emulator.cluster.spec.plan import (
     CLAIM_PORT,
     ETCD_PORT,
     KUBELET_PORT,
-    preferred_block,
+    preferred_range,
 )
 from podwire.emulator.net.link import VXLAN_PORT
 from tests.support.harness import Podwire, processes_of, wait_for
@@ -99,7 +99,7 @@ def test_a_cluster_file_that_cannot_be(
 def test_a_taken_port_is_named(
     nothing: Podwire, kind: socket.SocketKind, last_bytes: str, port: int, role: str
 ) -> None:
-    host = f"127.{preferred_block(nothing.name)}.{last_bytes}"
+    host = f"127.{preferred_range(nothing.name)}.{last_bytes}"
     with socket.socket(type=kind) as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         taken.bind((host, port))
@@ -113,7 +113,7 @@ def test_a_taken_port_is_named(
 
 
 def test_a_block_that_a_cluster_of_another_home_claims_is_left_to_it(nothing: Podwire) -> None:
-    block = preferred_block(nothing.name)
+    block = preferred_range(nothing.name)
     with socket.socket(type=socket.SOCK_DGRAM) as claim:
         claim.bind((f"127.{block}.0.1", CLAIM_PORT))
         nothing.podwire("up", "--detach", "--nodes", "1")

@@ -57,7 +57,7 @@ class Clients:
                     self.failures.append(f"{url}: {error}")
 
 
-def roles_of(cluster: Podwire) -> dict[str, dict[str, Any]]:
+def components_of(cluster: Podwire) -> dict[str, dict[str, Any]]:
     status = cluster.status()
     return {
         entry["name"]: entry for entry in (status["etcd"], status["controlplane"], *status["nodes"])
@@ -112,15 +112,15 @@ def small(home: Path) -> Iterator[Podwire]:
 
 
 def kill_and_see_it_back(cluster: Podwire, role: str) -> None:
-    before = roles_of(cluster)[role]
+    before = components_of(cluster)[role]
     os.kill(before["pid"], signal.SIGKILL)
 
     def back() -> bool:
-        now = roles_of(cluster)[role]
+        now = components_of(cluster)[role]
         return bool(now["ready"]) and now["restarts"] == before["restarts"] + 1
 
     wait_for(f"{role} is back and counted", back)
-    assert roles_of(cluster)[role]["last_exit"] == "killed by SIGKILL"
+    assert components_of(cluster)[role]["last_exit"] == "killed by SIGKILL"
 
 
 def scale_and_see_all_nodes_follow(cluster: Podwire, replicas: int) -> None:
@@ -139,7 +139,7 @@ def scale_and_see_all_nodes_follow(cluster: Podwire, replicas: int) -> None:
 
 
 def test_a_role_that_is_stopped_is_not_called_ready(cluster: Podwire) -> None:
-    roles = roles_of(cluster)
+    roles = components_of(cluster)
     assert all(role["responding"] for role in roles.values())
     names = ("etcd", "controlplane", "node-0")
     for name in names:
@@ -152,7 +152,7 @@ def test_a_role_that_is_stopped_is_not_called_ready(cluster: Podwire) -> None:
     assert shown.code == 1
     silent = [line.split()[0] for line in shown.out.splitlines() if "not responding" in line]
     assert silent == list(names)
-    wait_for("all answer", lambda: all(role["ready"] for role in roles_of(cluster).values()))
+    wait_for("all answer", lambda: all(role["ready"] for role in components_of(cluster).values()))
 
 
 @pytest.mark.parametrize(("role", "replicas"), [("etcd", 4), ("controlplane", 5)])
@@ -179,7 +179,7 @@ def test_clients_of_the_api_server_wait_until_it_is_back_unless_it_is_to_fail(
         url = urllib.parse.urlsplit(cluster.status()["controlplane"]["server"])
         socket.create_connection((url.hostname, url.port or 443), timeout=5).close()
 
-    killed = roles_of(cluster)["controlplane"]["pid"]
+    killed = components_of(cluster)["controlplane"]["pid"]
     zygote = parent_of(killed)
     with concurrent.futures.ThreadPoolExecutor(1) as clients:
         os.kill(zygote, signal.SIGSTOP)  # so nothing is started again meanwhile
@@ -301,7 +301,7 @@ def http2_frame(kind: int, flags: int, stream: int, body: bytes) -> bytes:
 
 def test_garbage_on_every_socket_ends_that_connection_only(cluster: Podwire, port: int) -> None:
     rng = random.Random(2)
-    roles = roles_of(cluster)
+    roles = components_of(cluster)
     node = roles["node-0"]
     preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + http2_frame(4, 0, 0, b"")
     call = http2_frame(1, 4, 1, b"\x83\x86\x44\x16/etcdserverpb.KV/Range\x41\x01x")
@@ -330,7 +330,7 @@ def test_garbage_on_every_socket_ends_that_connection_only(cluster: Podwire, por
                 send_unix(cluster.home / cluster.name / "run" / f"{name}.sock", data)
         wait_for("clients go on", lambda: clients.answers > 20)
     assert clients.failures == []
-    after = roles_of(cluster)
+    after = components_of(cluster)
     assert {name: entry["pid"] for name, entry in after.items()} == {
         name: entry["pid"] for name, entry in roles.items()
     }
@@ -382,7 +382,7 @@ def test_a_second_cluster_does_not_disturb_the_first(
 @pytest.mark.parametrize("victim", ["supervisor", "parent of all roles"])
 def test_nothing_outlives(small: Podwire, victim: str) -> None:
     status = small.status()
-    roles = [entry["pid"] for entry in roles_of(small).values()]
+    roles = [entry["pid"] for entry in components_of(small).values()]
     supervisor, zygote = status["supervisor"]["pid"], parent_of(roles[0])
     os.kill(supervisor if victim == "supervisor" else zygote, signal.SIGKILL)
     wait_for("all have ended", lambda: not any(map(alive, [*roles, supervisor, zygote])), 10)
@@ -395,7 +395,7 @@ def test_nothing_outlives(small: Podwire, victim: str) -> None:
 
 
 def test_logs_hold_no_traceback(cluster: Podwire) -> None:
-    for role in ("supervisor", *roles_of(cluster)):
+    for role in ("supervisor", *components_of(cluster)):
         log = cluster.podwire("logs", role).out
         assert "Traceback" not in log, log[log.index("Traceback") - 500 :][:3000]
         assert " E asyncio" not in log

@@ -188,7 +188,8 @@ def test_a_home_that_is_read_only(tmp_path: Path) -> None:
 LIMITED = f"""
 import ctypes, encodings.idna, importlib, locale, os, resource, shlex, sys, zoneinfo
 for module in (
-    "cli.up", "cluster.launch", "cluster.roles", "cluster.authority", "cluster.controlplane"
+    "cli.up", "cluster.launch", "cluster.components.nodes", "cluster.authority",
+    "cluster.controlplane",
 ):
     importlib.import_module("podwire.emulator." + module)
 import podwire.etcd.server.daemon

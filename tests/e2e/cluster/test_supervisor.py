@@ -17,7 +17,7 @@ from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.supervisor import daemon as supervisor_module
 from podwire.emulator.cluster.supervisor.daemon import Supervisor
 from podwire.emulator.cluster.supervisor.launch import write_credentials
-from podwire.emulator.cluster.supervisor.process import run_role
+from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.cluster.supervisor.zygote import NODES, start_zygote
 from podwire.emulator.host.sockets.control import ControlClient
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
-    from podwire.emulator.cluster.supervisor.component_state import RoleState
+    from podwire.emulator.cluster.supervisor.component_state import ComponentState
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.cluster.supervisor.zygote import Child, Preparations
     from podwire.emulator.host.role import RoleEnv
@@ -42,9 +42,9 @@ async def refuse(env: RoleEnv) -> None:
 
 
 def idle_child(child: Child) -> int:
-    return run_role(
+    return run_component(
         idle,
-        name=child.role,
+        name=child.component,
         on_ready=child.ready,
         on_failed=child.failed,
         lifeline=child.lifeline,
@@ -52,9 +52,9 @@ def idle_child(child: Child) -> int:
 
 
 def child_with_a_taken_port(child: Child) -> int:
-    return run_role(
-        refuse if child.role == "controlplane" else idle,
-        name=child.role,
+    return run_component(
+        refuse if child.component == "controlplane" else idle,
+        name=child.component,
         on_ready=child.ready,
         on_failed=child.failed,
         lifeline=child.lifeline,
@@ -138,12 +138,12 @@ def test_all_roles_start_etcd_first_and_end_when_stopped(tmp_path: Path) -> None
 
 def test_a_killed_role_comes_back_and_is_counted(tmp_path: Path) -> None:
     async def story(supervisor: Supervisor) -> None:
-        node = supervisor.roles["node-1"]
+        node = supervisor.components["node-1"]
         first = node.pid
         os.kill(first, signal.SIGKILL)
         await until(lambda: node.ready and node.pid not in (0, first))
         assert (node.restarts, node.last_exit) == (1, "killed by SIGKILL")
-        assert supervisor.roles["node-0"].restarts == 0
+        assert supervisor.components["node-0"].restarts == 0
 
     supervise(tmp_path, idle_child, story)
 
@@ -189,9 +189,9 @@ def test_a_node_leaves_although_the_caller_does_not_wait(tmp_path: Path) -> None
     async def story(supervisor: Supervisor) -> None:
         async with ControlClient(str(tmp_path / "run" / "supervisor.sock")) as client:
             leaving = asyncio.create_task(client.call("remove_node", node="node-0"))
-            await until(lambda: supervisor.roles["node-0"].is_leaving)
+            await until(lambda: supervisor.components["node-0"].is_leaving)
             leaving.cancel()
-        await until(lambda: [*supervisor.roles] == ["etcd", "controlplane", "node-1"])
+        await until(lambda: [*supervisor.components] == ["etcd", "controlplane", "node-1"])
         await until(lambda: not (tmp_path / "nodes" / "node-0").exists())
 
     (tmp_path / "nodes" / "node-0").mkdir(parents=True)
@@ -204,8 +204,8 @@ def test_a_role_that_is_healed_twice_at_once_starts_once(
     started: list[str] = []
     spawn = Supervisor.spawn
 
-    def count(supervisor: Supervisor, state: RoleState) -> None:
-        started.append(state.role)
+    def count(supervisor: Supervisor, state: ComponentState) -> None:
+        started.append(state.component)
         spawn(supervisor, state)
 
     async def story(supervisor: Supervisor) -> None:
@@ -224,7 +224,7 @@ def test_each_crash_is_waited_after_for_longer_unless_the_role_was_stable(
     waits: list[float] = []
 
     async def story(supervisor: Supervisor) -> None:
-        node = supervisor.roles["node-1"]
+        node = supervisor.components["node-1"]
         for number, stable_after_s in enumerate((10.0, 10.0, 0.0), 1):
             monkeypatch.setattr(supervisor_module, "STABLE_AFTER_S", stable_after_s)
             os.kill(node.pid, signal.SIGKILL)
@@ -245,10 +245,12 @@ def test_a_role_that_was_stable_is_restarted_at_once(
 
     async def story(supervisor: Supervisor) -> None:
         for name in ("etcd", "node-1"):
-            role = supervisor.roles[name]
-            first = role.pid
+            component = supervisor.components[name]
+            first = component.pid
             os.kill(first, signal.SIGKILL)
-            await until(lambda role=role, first=first: role.ready and role.pid != first)  # type: ignore[misc]
+            await until(
+                lambda component=component, first=first: component.ready and component.pid != first
+            )  # type: ignore[misc]
 
     supervise(tmp_path, idle_child, story)
 
@@ -264,16 +266,16 @@ def test_bad_input_of_a_role_that_ran_is_a_crash_like_any_other(tmp_path: Path) 
         raise UsageError("/nowhere: no such directory")
 
     def child(child: Child) -> int:
-        return run_role(
-            refuse_later if child.role == "node-0" else idle,
-            name=child.role,
+        return run_component(
+            refuse_later if child.component == "node-0" else idle,
+            name=child.component,
             on_ready=child.ready,
             on_failed=child.failed,
             lifeline=child.lifeline,
         )
 
     async def story(supervisor: Supervisor) -> None:
-        node = supervisor.roles["node-0"]
+        node = supervisor.components["node-0"]
         wrong.touch()
         await until(lambda: node.restarts == 1 and node.ready)
         assert node.last_exit == "exit status 2: /nowhere: no such directory"
@@ -290,9 +292,9 @@ def test_a_role_that_always_crashes_the_same_way_ends_the_start(tmp_path: Path) 
         raise ValueError("a bug")
 
     def child(child: Child) -> int:
-        return run_role(
-            crash if child.role == "node-0" else idle,
-            name=child.role,
+        return run_component(
+            crash if child.component == "node-0" else idle,
+            name=child.component,
             on_ready=child.ready,
             on_failed=child.failed,
             lifeline=child.lifeline,
@@ -319,9 +321,9 @@ def test_nodes_end_before_the_control_plane_and_etcd_last(tmp_path: Path) -> Non
                 file.write(f"{name}\n")
 
     def child(child: Child) -> int:
-        return run_role(
+        return run_component(
             tell,
-            name=child.role,
+            name=child.component,
             on_ready=child.ready,
             on_failed=child.failed,
             lifeline=child.lifeline,
@@ -343,7 +345,7 @@ def test_a_role_that_does_not_end_is_killed(
     made: list[Supervisor] = []
 
     def deaf(child: Child) -> int:
-        if child.role != "node-0":
+        if child.component != "node-0":
             return idle_child(child)
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
         child.ready("deaf")
@@ -354,8 +356,8 @@ def test_a_role_that_does_not_end_is_killed(
         made.append(supervisor)
 
     supervise(tmp_path, deaf, story)
-    assert {name: state.pid for name, state in made[0].roles.items()} == dict.fromkeys(
-        made[0].roles, 0
+    assert {name: state.pid for name, state in made[0].components.items()} == dict.fromkeys(
+        made[0].components, 0
     )
 
 
@@ -380,7 +382,7 @@ def test_credentials_are_private_and_made_once(tmp_path: Path) -> None:
 
 def test_a_role_killed_by_a_signal_without_a_name_comes_back_too(tmp_path: Path) -> None:
     async def story(supervisor: Supervisor) -> None:
-        state = supervisor.roles["node-0"]
+        state = supervisor.components["node-0"]
         os.kill(state.pid, signal.SIGRTMIN + 6)
         await until(lambda: state.restarts == 1 and state.ready)
         assert state.last_exit == f"killed by signal {signal.SIGRTMIN + 6}"
@@ -402,9 +404,9 @@ def test_a_fork_that_fails_is_one_roles_failure(
     monkeypatch.setattr(os, "fork", fork)
 
     async def story(supervisor: Supervisor) -> None:
-        counted = {name: state.restarts for name, state in supervisor.roles.items()}
+        counted = {name: state.restarts for name, state in supervisor.components.items()}
         assert counted == {"etcd": 0, "controlplane": 1, "node-0": 0, "node-1": 0}
-        last = supervisor.roles["controlplane"].last_exit
+        last = supervisor.components["controlplane"].last_exit
         assert last.startswith("exit status 1: cannot fork: Resource temporarily unavailable; ")
 
     supervise(tmp_path, idle_child, story)
@@ -427,7 +429,7 @@ def test_each_role_is_forked_after_its_own_preparations(tmp_path: Path) -> None:
     preparations = {step: functools.partial(done.append, step) for step in steps}
 
     def child(child: Child) -> int:
-        (tmp_path / child.role).write_text(" ".join(done))
+        (tmp_path / child.component).write_text(" ".join(done))
         return idle_child(child)
 
     supervise(tmp_path, child, idle_story, preparations)
@@ -457,7 +459,7 @@ def test_only_etcd_is_there_before_the_credentials(tmp_path: Path) -> None:
         started.extend(name for name in ("controlplane", "node-0") if (tmp_path / name).exists())
 
     def child(child: Child) -> int:
-        (tmp_path / child.role).touch()
+        (tmp_path / child.component).touch()
         return idle_child(child)
 
     supervise(tmp_path, child, idle_story, credentials=credentials)

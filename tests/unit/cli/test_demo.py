@@ -24,7 +24,7 @@ def play(monkeypatch: pytest.MonkeyPatch, *, keep: bool, fails: bool) -> int:
         self.is_up = True
         self.require(not fails, "no answer")
 
-    monkeypatch.setattr(Demo, "play", steps)
+    monkeypatch.setattr(Demo, "run", steps)
     arguments: Any = SimpleNamespace(name="mine", network="flannel", keep=keep)
     return demo.run(arguments)
 

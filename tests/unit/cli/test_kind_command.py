@@ -25,7 +25,7 @@ from podwire.emulator.cluster.spec.kind_origin import LOCAL_IMAGES, marker
 from podwire.emulator.cluster.spec.request import Record, Request
 from podwire.emulator.cluster.state.credentials import ADMIN, Credentials
 from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.home import cluster_directory, image_folder
+from podwire.emulator.cluster.state.home import cluster_directory, image_directory
 from podwire.emulator.cluster.state.stored import write_record
 from podwire.emulator.host.oci.loading import load
 from podwire.emulator.host.oci.node_images import node_names
@@ -310,7 +310,7 @@ def archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def registry(cluster: str, node: str) -> KindRegistry:
     names = node_names(cluster_directory(cluster), node)
-    return KindRegistry(image_modules(), ImageStore(image_folder(), names=names))
+    return KindRegistry(image_modules(), ImageStore(image_directory(), names=names))
 
 
 def nodes_with_image(cluster: str) -> list[str]:
@@ -327,7 +327,7 @@ def test_an_image_is_loaded_only_into_the_named_nodes(archive: Path) -> None:
     run("load", "image-archive", archive, "--name", "a")
     run("load", "image-archive", archive, "--name", "b", "--nodes", "y,z")
     assert [nodes_with_image(name) for name in "abc"] == [["x", "y", "z"], ["y", "z"], []]
-    store = ImageStore(image_folder())
+    store = ImageStore(image_directory())
     assert store.images() == []
     run("delete", "cluster", "--name", "a")
     assert len([*store.layers.iterdir()]) == 1
@@ -339,7 +339,7 @@ def test_an_image_is_loaded_only_into_the_named_nodes(archive: Path) -> None:
 
 def test_an_image_of_the_user_must_be_loaded_and_outlives_its_removal(archive: Path) -> None:
     stopped_with_images("a")
-    store = ImageStore(image_folder())
+    store = ImageStore(image_directory())
     (loaded,) = load(store, archive)
     assert nodes_with_image("a") == []
     run("load", "docker-image", "myapp", "--name", "a")
@@ -363,7 +363,7 @@ def test_a_cluster_of_an_earlier_version_uses_the_images_of_the_user(
     stopped("a", f"{LOCAL_IMAGES}{UNMARKED}- name: a-worker\n")
     run("load", "image-archive", archive, "--name", "a", "--nodes", "a-worker")
     assert "--nodes: not emulated" in capsys.readouterr().err
-    assert len(ImageStore(image_folder()).images()) == 1
+    assert len(ImageStore(image_directory()).images()) == 1
 
 
 @pytest.mark.parametrize(

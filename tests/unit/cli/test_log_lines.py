@@ -29,7 +29,7 @@ def test_lines_come_in_order_of_time_with_what_belongs_to_them(tmp_path: Path) -
 def test_only_what_is_new_and_only_one_role(tmp_path: Path) -> None:
     for name in ("a", "b"):
         (tmp_path / f"{name}.log").write_text("old\n")
-    new, one = LogLines(tmp_path, new_only=True), LogLines(tmp_path, role="a")
+    new, one = LogLines(tmp_path, new_only=True), LogLines(tmp_path, component="a")
     assert (list(new.read()), list(one.read())) == ([], ["old"])
     for name in ("a", "b"):
         with (tmp_path / f"{name}.log").open("a") as file:

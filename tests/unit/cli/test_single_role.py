@@ -18,9 +18,9 @@ from podwire.emulator.cli.components import node
 from podwire.emulator.cli.components.node import check_network
 from podwire.emulator.cli.main import main
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.spec.plan import make_plan, preferred_block
+from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.authority import Authority
-from podwire.emulator.cluster.state.loopback_ranges import claim_free_block
+from podwire.emulator.cluster.state.loopback_ranges import claim_free_range
 from podwire.emulator.host.sockets.control import ControlServer
 from podwire.emulator.net.addr import format_ip
 
@@ -205,8 +205,8 @@ def test_a_role_that_gets_no_addresses_leaves_no_socket_folder(
     monkeypatch.setenv("TMPDIR", str(short_home))
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path / ("d" * 100)))
     name = f"taken-{os.getpid()}"
-    block, claim = claim_free_block(name)
-    assert block == preferred_block(name)
+    block, claim = claim_free_range(name)
+    assert block == preferred_range(name)
     with claim:
         said = complaint(capsys, ["node", "--name", "node-0", "--cluster", name])
     assert "choose another name with --cluster" in said

@@ -27,7 +27,7 @@ def test_only_what_nobody_wants_is_removed(tmp_path: Path, monkeypatch: pytest.M
             (directory.path / DISPOSABLE).touch()
         if name != "running":
             directory.leave()
-    mine = leftovers.make_folder()
+    mine = leftovers.create_directory()
     (tmp_path / f"{leftovers.FOLDER}{NO_PROCESS}-abc").mkdir()
     leftovers.remove_leftovers.__wrapped__()
     assert {path.name for path in (tmp_path / "home").iterdir()} == {

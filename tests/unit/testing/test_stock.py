@@ -8,7 +8,7 @@ import pytest
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.testing import cluster_pool as stock
-from podwire.emulator.testing.cluster_pool import Stock
+from podwire.emulator.testing.cluster_pool import ClusterPool
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -56,7 +56,7 @@ def clusters(monkeypatch: pytest.MonkeyPatch) -> type[Recorded]:
 
 
 def test_the_next_cluster_starts_while_a_test_runs() -> None:
-    ours = Stock()
+    ours = ClusterPool()
     first = ours.take({"nodes": 1})
     ours.prepare({"nodes": 2})
     ours.give_back(first)
@@ -76,7 +76,7 @@ def test_the_next_cluster_starts_while_a_test_runs() -> None:
 
 
 def test_what_no_test_takes_is_given_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    ours = Stock()
+    ours = ClusterPool()
     ours.prepare({"nodes": 1})
     ours.take({"nodes": 2})  # the next test was skipped
     ours.prepare({"nodes": 3})
@@ -89,7 +89,7 @@ def test_what_no_test_takes_is_given_up(monkeypatch: pytest.MonkeyPatch, tmp_pat
 
 
 def test_a_cluster_that_fails_ahead_is_tried_again_by_its_test(clusters: type[Recorded]) -> None:
-    ours = Stock()
+    ours = ClusterPool()
     ours.prepare({"nodes": 1})
     clusters.fails = True
     ours.take({"nodes": 1})
@@ -100,5 +100,5 @@ def test_a_cluster_that_fails_ahead_is_tried_again_by_its_test(clusters: type[Re
 
 
 def test_names_are_never_taken_ahead() -> None:
-    Stock().prepare({"name": "mine"})
+    ClusterPool().prepare({"name": "mine"})
     assert Recorded.told == []

@@ -28,7 +28,7 @@ def serve(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[
     run = tmp_path / "podwire" / "run"
     run.mkdir(parents=True, mode=0o700)
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
-    monkeypatch.setattr(joining, "ANSWER_WITHIN_S", 0.5)
+    monkeypatch.setattr(joining, "RESPONSE_TIMEOUT_S", 0.5)
     listeners: list[socket.socket] = []
 
     def answer(listener: socket.socket, message: dict[str, Any]) -> None:
@@ -92,7 +92,7 @@ def test_a_node_that_was_made_to_hang_is_not_waited_for(
 ) -> None:
     serve(node_0=None)
     status = {"nodes": [{"name": "node-0", "fault": "hang"}]}
-    monkeypatch.setattr(joining, "LOOK_WHY_AFTER_S", 0.01)
+    monkeypatch.setattr(joining, "DIAGNOSE_AFTER_S", 0.01)
     monkeypatch.setattr(joining, "_status", lambda cluster: status)
     with pytest.raises(PodwireError, match=r"node-0 hangs \(podwire hang\)"):
         joining.join("podwire", "web", "default")

@@ -11,9 +11,9 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec import plan
-from podwire.emulator.cluster.spec.plan import preferred_block
+from podwire.emulator.cluster.spec.plan import preferred_range
 from podwire.emulator.cluster.state import loopback_ranges as blocks
-from podwire.emulator.cluster.state.loopback_ranges import claim_free_block, share_block
+from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,16 +41,16 @@ def homes(tmp_path: Path) -> tuple[Path, Path]:
 def test_roles_share_a_block_with_those_of_their_own_directory_only(
     homes: tuple[Path, Path],
 ) -> None:
-    block, claim = claim_free_block(NAME)
+    block, claim = claim_free_range(NAME)
     claim.close()
-    first = share_block(block, homes[0])
-    second = share_block(block, homes[0])
+    first = share_range(block, homes[0])
+    second = share_range(block, homes[0])
     first.close()
     with pytest.raises(UsageError, match="choose another name with --cluster"):
-        share_block(block, homes[1])
-    third = share_block(block, homes[0])
+        share_range(block, homes[1])
+    third = share_range(block, homes[0])
     # Nor does a whole cluster take it.
-    other, claim = claim_free_block(NAME)
+    other, claim = claim_free_range(NAME)
     assert other != block
     for each in (second, third, claim):
         each.close()
@@ -58,12 +58,12 @@ def test_roles_share_a_block_with_those_of_their_own_directory_only(
 
 @pytest.mark.usefixtures("_underlay")
 def test_roles_leave_a_block_to_a_whole_cluster(homes: tuple[Path, Path]) -> None:
-    block, claim = claim_free_block(NAME)
+    block, claim = claim_free_range(NAME)
     with pytest.raises(UsageError, match="in use by another cluster"):
-        share_block(block, homes[0])
+        share_range(block, homes[0])
     # The one that failed holds nothing.
     claim.close()
-    share_block(block, homes[1]).close()
+    share_range(block, homes[1]).close()
 
 
 def test_a_program_that_has_the_port_at_all_addresses_is_told(
@@ -75,24 +75,24 @@ def test_a_program_that_has_the_port_at_all_addresses_is_told(
         monkeypatch.setattr(plan, "CLAIM_PORT", port)
         told = f"another program is bound to UDP port {port} on all addresses"
         with pytest.raises(UsageError, match=told):
-            claim_free_block(NAME)
+            claim_free_range(NAME)
         with pytest.raises(UsageError, match=told):
-            share_block(preferred_block(NAME), homes[0])
+            share_range(preferred_range(NAME), homes[0])
 
 
 def test_two_whole_clusters_of_one_name_get_two_blocks() -> None:
-    first, claim = claim_free_block(NAME)
-    second, other = claim_free_block(NAME)
+    first, claim = claim_free_range(NAME)
+    second, other = claim_free_range(NAME)
     assert first != second
-    assert preferred_block(NAME) in (first, preferred_block(NAME))
+    assert preferred_range(NAME) in (first, preferred_range(NAME))
     claim.close()
     other.close()
 
 
 def test_a_killed_cluster_gets_its_block_back_from_its_last_process() -> None:
     name = f"again{os.getpid()}"
-    block, held = blocks.claim_free_block(name)
+    block, held = blocks.claim_free_range(name)
     threading.Timer(0.2, held.close).start()
-    again, claim = blocks.claim_free_block(name, last=block)
+    again, claim = blocks.claim_free_range(name, last=block)
     claim.close()
     assert again == block

@@ -17,7 +17,7 @@ from podwire.emulator.cluster.state.resuming import (
     IGNORED,
     MAX_NAME,
     End,
-    Keeping,
+    RetentionPolicy,
     Start,
     Traces,
     choose_start,
@@ -104,14 +104,14 @@ def test_a_stored_cluster_gets_a_name_that_nobody_has() -> None:
 @pytest.mark.parametrize("end", End)
 @pytest.mark.parametrize("in_foreground", [True, False])
 def test_only_who_takes_a_cluster_down_removes_it(end: End, in_foreground: bool) -> None:
-    keeps = Keeping(in_foreground=in_foreground).keeps(end, was_up=True)
+    keeps = RetentionPolicy(in_foreground=in_foreground).keeps(end, was_up=True)
     assert keeps == (end is not End.DOWN and not (in_foreground and end is End.SIGNAL))
 
 
 @pytest.mark.parametrize("end", [end for end in End if end is not End.DOWN])
 @pytest.mark.parametrize("is_resumed", [True, False])
 def test_a_start_that_failed_leaves_what_it_found(end: End, is_resumed: bool) -> None:
-    keeping = Keeping(in_foreground=True, is_resumed=is_resumed)
+    keeping = RetentionPolicy(in_foreground=True, is_resumed=is_resumed)
     assert keeping.keeps(end, was_up=False) == is_resumed
 
 
@@ -152,7 +152,7 @@ def test_another_cluster_moves_the_stored_one_aside(
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
     directory = ClusterDirectory("c")
-    directory.acquire(PLAIN.roles())
+    directory.acquire(PLAIN.components())
     database = directory.path / "etcd" / "wal"
     database.mkdir(parents=True)
     write_record(directory.path, Record(Request(), 99))
@@ -174,7 +174,7 @@ def test_volumes_of_a_cluster_that_cannot_be_continued_need_fresh(
 ) -> None:
     monkeypatch.setenv("PODWIRE_HOME", str(tmp_path))
     directory = ClusterDirectory("c")
-    directory.acquire(PLAIN.roles())
+    directory.acquire(PLAIN.components())
     volume = directory.path / "nodes/node-0/opt/local-path-provisioner/pvc-1"
     volume.mkdir(parents=True)
     with pytest.raises(UsageError, match="persistent volume files"):

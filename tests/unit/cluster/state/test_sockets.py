@@ -16,7 +16,7 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec.cluster_file import ROLES, load_spec
 from podwire.emulator.cluster.spec.plan import make_plan
 from podwire.emulator.cluster.state.directory import ClusterDirectory
-from podwire.emulator.cluster.state.sockets import LONGEST_NAME, make_socket_folder
+from podwire.emulator.cluster.state.sockets import LONGEST_NAME, create_socket_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -160,7 +160,7 @@ def test_single_roles_leave_the_directory_only_for_names_that_need_it(
         # Where no folder can be made, as in a read-only container, a long name is refused.
         monkeypatch.setattr(tempfile, "mkdtemp", read_only)
         with pytest.raises(UsageError, match="set PODWIRE_HOME or TMPDIR to a shorter path"):
-            make_socket_folder(role.sockets, ["n" * 50])
+            create_socket_directory(role.sockets, ["n" * 50])
         role.leave()
 
 
@@ -168,7 +168,7 @@ def test_a_link_into_a_removed_folder_is_named(tmp_path: Path) -> None:
     run = tmp_path / "run"
     run.symlink_to(tmp_path / "shell" / "podwire-12345678")
     with pytest.raises(UsageError, match=rf"cannot create .* \(No such .*; remove {run} and"):
-        make_socket_folder(run, ROLES)
+        create_socket_directory(run, ROLES)
 
 
 def read_only(prefix: str, dir: str) -> str:

@@ -8,7 +8,7 @@ import pytest
 
 from podwire.emulator.base.cpython.immortal import has_immortals
 from podwire.emulator.cluster.spec.cluster_file import load_spec
-from podwire.emulator.cluster.supervisor.capacity import Room, find_room, shortage
+from podwire.emulator.cluster.supervisor.capacity import Capacity, find_capacity, shortage
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -22,13 +22,13 @@ def machine(root: Path, files: dict[str, str]) -> Path:
 
 
 def test_nothing_is_said_of_a_cluster_that_fits() -> None:
-    assert shortage(100, Room(4_000_000_000, 104)) is None
-    assert shortage(1000, Room(None, None)) is None
+    assert shortage(100, Capacity(4_000_000_000, 104)) is None
+    assert shortage(1000, Capacity(None, None)) is None
 
 
 def test_one_line_says_what_it_takes_and_what_there_is() -> None:
     takes = "10.15" if has_immortals() else "19.25"
-    assert shortage(1000, Room(8_000_000_000, 512)) == (
+    assert shortage(1000, Capacity(8_000_000_000, 512)) == (
         f"1000 nodes need about {takes} GB of memory (8.00 GB are free) and 1004 processes "
         "(512 are allowed); starting anyway"
     )
@@ -46,7 +46,7 @@ def test_one_line_says_what_it_takes_and_what_there_is() -> None:
 )
 def test_the_estimate_includes_a_full_mesh(nodes: int, network: str, *, fits: bool) -> None:
     mesh_bytes = load_spec(f"{{nodes: {nodes}, network: {network}}}").network.mesh_bytes(nodes)
-    assert (shortage(nodes, Room(nodes * 25_000_000, None), mesh_bytes) is None) == fits
+    assert (shortage(nodes, Capacity(nodes * 25_000_000, None), mesh_bytes) is None) == fits
 
 
 def test_the_tightest_control_group_counts(tmp_path: Path) -> None:
@@ -59,10 +59,10 @@ def test_the_tightest_control_group_counts(tmp_path: Path) -> None:
         "sys/fs/cgroup/user/job/pids.max": "100\n",
         "sys/fs/cgroup/user/job/pids.current": "7\n",
     }
-    assert find_room(machine(tmp_path, files)) == Room(1_500_000_000, 93)
+    assert find_capacity(machine(tmp_path, files)) == Capacity(1_500_000_000, 93)
 
 
 def test_without_groups_the_machine_counts(tmp_path: Path) -> None:
-    assert find_room(tmp_path).memory_bytes is None
+    assert find_capacity(tmp_path).memory_bytes is None
     machine(tmp_path, {"proc/meminfo": "MemAvailable: 1000 kB\n"})
-    assert find_room(tmp_path).memory_bytes == 1_024_000
+    assert find_capacity(tmp_path).memory_bytes == 1_024_000

@@ -50,8 +50,8 @@ async def test_a_check_gets_its_answer_when_the_role_is_ready(path: str) -> None
     early = ask(path, 30.0)
     await asyncio.sleep(0)
     is_due.set()
-    assert await early == healthcheck.FIRST_ANSWER
-    assert await ask(path, 30.0) == healthcheck.LATER_ANSWER
+    assert await early == healthcheck.FIRST_RESPONSE
+    assert await ask(path, 30.0) == healthcheck.LATER_RESPONSE
     assert reported == ["now"]
     running.cancel()
     await asyncio.wait([running])
@@ -68,7 +68,7 @@ def test_without_the_variable_a_role_is_left_as_it_is(monkeypatch: pytest.Monkey
 
 @pytest.mark.parametrize(
     ("answer", "code"),
-    [(b"", 1), (healthcheck.FIRST_ANSWER, 0), (healthcheck.LATER_ANSWER, "sleeps")],
+    [(b"", 1), (healthcheck.FIRST_RESPONSE, 0), (healthcheck.LATER_RESPONSE, "sleeps")],
 )
 def test_only_later_checks_last_long(
     path: str, monkeypatch: pytest.MonkeyPatch, answer: bytes, code: int | str
