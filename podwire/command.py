@@ -1,4 +1,4 @@
-"""The program ``podwire``: the command line, which Ctrl-C ends quietly even while it loads."""
+"""The ``podwire`` entry point, which exits quietly on Ctrl-C even during its imports."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def main(argv: list[str] | None = None) -> int:
 def run_and_exit() -> NoReturn:
     """Run ``podwire`` as the whole program.
 
-    Its exit code ends the process at once: to take hundreds of modules apart again would take
-    longer than many a verb.
+    Its exit code ends the process immediately: finalizing hundreds of modules would take
+    longer than many a subcommand.
     """
     code = main()
     if code == INTERRUPTED:

@@ -1,12 +1,12 @@
-"""The health check of a container: asks the role in it whether it is ready.
+"""A container's health check: queries whether its component is ready.
 
     python3 -m podwire.healthcheck
 
-It runs often, so it imports nothing else of Podwire.  The role answers at the unix socket
+It runs often, so it imports nothing else of Podwire.  The component responds on the unix socket
 ``$PODWIRE_HEALTH`` when it is ready (emulator/host/sockets/health.py).
 
-An engine checks at one interval for all time, which must be short: other roles wait for the first
-answer.  So that later checks cost nothing, they last long.
+An engine checks at a fixed interval, which must be short because other components wait for the
+first response.  Later checks block for a long time, so that they cost almost nothing.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import time
 from typing import Final
 
 VARIABLE: Final = "PODWIRE_HEALTH"
-# A role starts in a second, or in some on a busy machine, and then answers in milliseconds.
+# A component starts in a second, or in some on a busy machine, and then answers in milliseconds.
 WAIT_S: Final = 10.0
 POLL_S: Final = 0.1
 FIRST_RESPONSE: Final = b"ready"
@@ -28,7 +28,7 @@ PAUSE: Final = ("sleep", "20")
 
 
 def main() -> int:
-    """Return 0 if the role is ready, else 1; print why."""
+    """Return 0 if the component is ready, else 1; print why."""
     path = os.environ.get(VARIABLE)
     if not path:
         print(f"{VARIABLE} is not set: it must name the component's health check socket")
@@ -44,7 +44,7 @@ def main() -> int:
 
 
 def ask(path: str, deadline: float) -> bytes:
-    """What the role at this socket answers until the deadline; empty if nothing."""
+    """What the component at this socket answers until the deadline; empty if nothing."""
     while (left := deadline - time.monotonic()) > 0:
         with socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(left)

@@ -1,11 +1,11 @@
-"""Names of the first release, kept for programs that were written against them.
+"""Module names of the first release, kept for programs that were written against them.
 
-Its packages were called ``emulator``, ``agents`` and ``etcd``.  Where nobody else owns such a name,
-importing it gives the same module objects as ``podwire.emulator`` and so on, wherever Python finds
-it: in an installation ``old_names.pth`` asks ``find`` when everybody else has said no; at the top
-of the repository Python finds the folder itself, and the folder's ``__init__`` calls ``adopt``.
+Its packages were ``emulator``, ``agents`` and ``etcd``.  Unless another package owns such a name,
+importing it gives the same module objects as ``podwire.emulator`` and so on.  In an installation,
+``old_names.pth`` calls ``find`` after all other finders have failed; at the top of the repository,
+Python finds the directory itself, whose ``__init__`` calls ``adopt``.
 
-``MOVED`` is the one table of modules that stand elsewhere today.
+``MOVED`` maps the first release's modules to their later locations.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ MOVED: Final = (
     }
 )
 
-# Classes of modules that still stand where they were: where to look for what is missing there.
+# For modules that lost classes: the modules in which these are now defined.
 MOVED_CLASSES: Final[dict[str, tuple[str, ...]]] = {
     "emulator.netstack.packet": (
         "emulator.netstack.hooks",
@@ -118,7 +118,7 @@ def find(name: str) -> ModuleSpec | None:
         return ModuleSpec(name, None, is_package=True)
     today = _TODAY + _follow_moves(MOVED.get(old, old))
     members = tuple(map(_follow_moves, MOVED_CLASSES.get(old, ())))
-    if today.startswith(f"{_TODAY}{old}."):  # the module has become a package: it stands for both
+    if today.startswith(f"{_TODAY}{old}."):  # the module has become a package: alias both
         members = (today.removeprefix(_TODAY),)
         today = _TODAY + old
     if today == name:
@@ -134,9 +134,9 @@ def find(name: str) -> ModuleSpec | None:
 
 
 def adopt(name: str) -> None:
-    """Replace the module that Python is making of the repository's folder ``name``.
+    """Replace the module that Python is making of the repository's directory ``name``.
 
-    A folder of somebody else on the path keeps the name, also if it has no ``__init__``.
+    Another project's directory on the path keeps the name, even if it has no ``__init__``.
     """
     ours = Path(__file__).resolve().parent.parent
     others = [entry for entry in sys.path if Path(entry or ".").resolve() != ours]
@@ -182,7 +182,7 @@ class _Alias(Loader):
         sys.modules[module.__name__] = today
 
     def _member(self, name: str) -> object:
-        """What the module has no more, from where it stands today."""
+        """Look up a name that has moved out of the module."""
         if not name.startswith("__"):
             for place in self._members:
                 with contextlib.suppress(AttributeError):
@@ -197,7 +197,7 @@ class _Alias(Loader):
 
 
 def _is_ours(root: str) -> bool:
-    """Whether ``root`` is our package, and not somebody else's of the same name."""
+    """Whether ``root`` is our package, and not another one of the same name."""
     module = sys.modules.get(root)
     return module is not None and module.__name__.partition(".")[0] == "podwire"
 

@@ -121,7 +121,7 @@ async def _feed(
     replies: asyncio.Queue[ExecOutput],
     editing: _Editing,
 ) -> None:
-    """Pass signals on at once, and input as fast as the command reads it."""
+    """Forward signals immediately, and input as fast as the command reads it."""
     # This queue drains the call's, so that signals pass waiting input; it has the same limit.
     chunks: asyncio.Queue[bytes] = asyncio.Queue(MAX_FEED_ITEMS)
     async with asyncio.TaskGroup() as group:

@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 class Relay:
     """A server on the host that emulated programs can connect to.
 
-    ``ip:port`` is its emulated address, ``host:host_port`` its real one, ``name`` that of its role.
-    ``socket`` is the path of a unix socket where it serves the same without TLS, if there is one.
+    ``ip:port`` is its emulated address, ``host:host_port`` its real one, ``name`` that of its
+    component. ``socket`` is the path of a unix socket where it serves the same without TLS, if
+    there is one.
     """
 
     ip: int
@@ -91,9 +92,9 @@ class NodeConfig:
     has_local_peers: bool = True
     # It starts when others run, and not all of them are in the cluster file.
     joins_later: bool = False
-    # How often the kubelet tells that it is there.
+    # How often the kubelet sends a heartbeat.
     heartbeat_s: float = 10.0
-    # Ports of this machine that lead to the node.
+    # Ports of the host that lead to the node.
     published: tuple[PublishedPort, ...] = ()
     # Files of its user's home, and images, that are there when it first boots.
     files: dict[str, str] = field(default_factory=dict)
@@ -104,7 +105,7 @@ class NodeConfig:
     pulls_images: bool = False
     # The records of the images that were loaded into a kind node; None for other nodes.
     image_names: Path | None = None
-    # Folders of this machine below which real containers may mount a hostPath.
+    # Directories of the host below which real containers may mount a hostPath.
     host_paths: tuple[str, ...] = ()
     # It joins when cluster DNS is on other nodes.
     joins_last: bool = False
@@ -149,7 +150,7 @@ class NodeConfig:
 
     @property
     def has_rbac(self) -> bool:
-        """Whether roles and bindings say who may do what."""
+        """Whether RBAC authorizes requests."""
         return bool(self.others)
 
     def kubeconfig_of(self, program: str) -> KubeConfig:

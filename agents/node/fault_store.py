@@ -1,4 +1,4 @@
-"""Where a cluster keeps its faults, and how their changes reach its processes."""
+"""The interface that stores a cluster's faults and distributes changes to its processes."""
 
 from __future__ import annotations
 

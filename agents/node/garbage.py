@@ -1,8 +1,8 @@
-"""Collects a node's garbage when its work is done.
+"""Runs a node's garbage collection when the node becomes idle.
 
-Python collects after a number of new objects, which pods that start are too: it looks at all of
-them and finds nothing.  Pods that end leave garbage, and the next ones would take new pages.  So
-a node that finds nothing looks less often, and once more when its work is done.
+Python collects after a number of allocations, so starting pods triggers scans that find nothing.
+Terminated pods leave garbage, and without a collection the next ones would take new pages.  A node
+that finds no garbage therefore collects less often, and once more when it becomes idle.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from podwire.emulator.base.ticks import until_tick
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-# How often to look whether there is work, and the processor time that a node uses meanwhile if
-# there is any.  Of a hundred that share one processor each gets twice as much; an idle one needs a
+# How often to check for activity, and the CPU time that a node uses per check if
+# there is any.  Of a hundred that share one CPU each gets twice as much; an idle one needs a
 # tenth of it.
 PERIOD_S: Final = 10.0
 WORK_S: Final = 0.05

@@ -1,4 +1,4 @@
-"""A node that joins last, as when its user types ``kubeadm join`` on it."""
+"""Delays the node that joins last, as if its user ran ``kubeadm join`` after the others."""
 
 from __future__ import annotations
 

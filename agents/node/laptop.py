@@ -1,4 +1,4 @@
-"""What only the laptop has: a key to the cluster's machines, and vagrant."""
+"""The laptop's extras: an SSH key for the cluster's machines, and vagrant."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from podwire.agents.node.ssh_server import key_of
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.userland.shell.commands.net.ssh import KEY_FILE
 
-# Where ``kubectl proxy`` of the laptop listens, for the browser of this machine.
+# Where ``kubectl proxy`` of the laptop listens, for the browser of the host.
 PROXY_PORT: Final = 8001
 GUESTBOOK: Final = Path(__file__).parent / "files" / "guestbook.yaml"
 

@@ -36,7 +36,7 @@ class Links:
         self._env = env
         self._eth0 = eth0
         self._gateway = gateway
-        # The gateway stands for everything outside the cluster.
+        # The gateway represents everything outside the cluster.
         owners = config.topology.by_address.items()
         self._machines = {ip: each.name for ip, each in owners if each.kind != "gateway"}
         self._faults: tuple[LinkFault, ...] = ()

@@ -57,7 +57,7 @@ class ProgramFaults:
 
 
 async def _run_until(program: Coroutine[Any, Any, None], *events: asyncio.Event) -> None:
-    """Run a program until it ends or one of the events happens."""
+    """Run a program until it exits or one of the events occurs."""
     running = asyncio.create_task(program, name="program")
     waiting = [asyncio.create_task(event.wait(), name="fault") for event in events]
     try:

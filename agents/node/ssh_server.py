@@ -1,8 +1,7 @@
-"""sshd of a machine: runs commands and shells for ``ssh`` on other machines.
+"""A machine's sshd: runs commands and shells for ``ssh`` on other machines.
 
-Both sides begin with a line as SSH's.  What follows are not SSH's messages but those of control
-sockets (``emulator/host/sockets/control.py``), of which only ``exec`` is served, to who has the
-key.
+Both sides begin with an SSH identification line, then switch to the control socket protocol
+(``emulator/host/sockets/control.py``).  Only ``exec`` is served, to clients that have the key.
 """
 
 from __future__ import annotations

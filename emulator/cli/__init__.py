@@ -1,1 +1,1 @@
-"""The ``podwire`` command: one module for each verb; ``main`` parses the command line."""
+"""The ``podwire`` command: one module per subcommand; ``main`` parses the command line."""

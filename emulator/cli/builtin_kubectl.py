@@ -192,7 +192,7 @@ class _HostMachine:
     async def edit(self, program: str, name: str, data: bytes | None) -> bytes:
         if editor := self.env.get("KUBE_EDITOR"):
             os.environ["VISUAL"] = editor
-        # Ctrl-C belongs to the editor meanwhile; unlike SIG_IGN, a handler is not inherited.
+        # The editor handles Ctrl-C while it runs; unlike SIG_IGN, a handler is not inherited.
         handler = signal.signal(signal.SIGINT, lambda *_: None)
         try:
             edited = edit_text(program, name, data)

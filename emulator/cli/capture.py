@@ -83,7 +83,7 @@ async def _run(args: argparse.Namespace) -> int:
 async def _pod_ip(args: argparse.Namespace) -> str:
     """The address of ``--pod``.
 
-    Raises UsageError unless the pod runs on the node and has a network namespace of its own.
+    Raises UsageError unless the pod runs on the node and has a separate network namespace.
     """
     status = await fetch_status(args)
     check_api_server(status)

@@ -1,4 +1,4 @@
-"""Opens files of emulated machines in an editor of this one."""
+"""Opens files of emulated machines in an editor on the host."""
 
 from __future__ import annotations
 

@@ -86,7 +86,7 @@ async def run_on_node(
                 elif "exit" in item:
                     code = item["exit"]
                 elif "edit" in item:
-                    # Ctrl-C is the editor's meanwhile.
+                    # The editor handles Ctrl-C while it runs.
                     loop.remove_signal_handler(signal.SIGINT)
                     signal.signal(signal.SIGINT, signal.SIG_IGN)
                     edited = edit_text(item["program"], item["edit"], item["data"])
@@ -113,7 +113,7 @@ def _read_input(
     descriptor = sys.stdin.fileno()
 
     def read() -> None:
-        # The loop is closed if the command ends before its input does.
+        # The loop is closed if the command exits before the end of its input.
         with contextlib.suppress(RuntimeError, OSError):
             while True:
                 free_chunks.acquire()

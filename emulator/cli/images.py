@@ -1,4 +1,4 @@
-"""podwire images: which images pods can run, and what each does; loads and removes real ones."""
+"""podwire images: list and describe the images that pods can run; load and remove real ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""podwire join: run a program of this machine in the network of a pod or node."""
+"""podwire join: run a host program in the network of a pod or node."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.client.joining import Connection
     from podwire.emulator.host.linux.program import Joined
 
-# Proxies of this machine are out of reach in there.
+# Proxies of the host are out of reach in there.
 PROXIES: Final = ("http_proxy", "https_proxy", "all_proxy", "ftp_proxy")
 
 
@@ -72,7 +72,7 @@ def _find_pod(cluster: str, name: str, namespace: str) -> str:
 def run_in(
     connection: Connection, place: Joined, argv: Sequence[str], subcommand: str
 ) -> ProgramEnd:
-    """Run a program where ``connection`` has joined; says why it ended if its network is gone.
+    """Run a program where ``connection`` has joined; report if its network disappears.
 
     The program's errors have the exit codes of a shell.
     """

@@ -1,4 +1,4 @@
-"""Reads the logs of a cluster's roles and merges them in order of time."""
+"""Reads the logs of a cluster's components and merges them in order of time."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _NOON: Final = "12:00:00.000"
 
 
 class _Log:
-    """The log of one role: its file and the former one."""
+    """The log of one component: its file and the former one."""
 
     def __init__(self, path: Path, *, new_only: bool = False) -> None:
         self._path = path
@@ -93,7 +93,7 @@ class _Log:
 
 
 class LogLines:
-    """The logs in a folder, including those that appear later, or only the log of one role."""
+    """The logs in a directory, including those that appear later, or one component's log."""
 
     def __init__(
         self, folder: Path, *, component: str | None = None, new_only: bool = False
@@ -107,7 +107,7 @@ class LogLines:
                     self._logs[path] = _Log(path, new_only=True)
 
     def _paths(self) -> list[Path]:
-        """The logs there are; none if the folder has been removed."""
+        """The logs there are; none if the directory has been removed."""
         try:
             return sorted(self._folder.glob(self._pattern))
         except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""The ``podwire`` command: runs a verb and turns its errors into exit codes.
+"""The ``podwire`` command: runs a subcommand and turns its errors into exit codes.
 
 Exit codes: 0 success, 1 something failed while running, 2 bad input (one line on stderr), 130
 Ctrl-C, 141 the reader of stdout has gone.
@@ -39,23 +39,23 @@ _MODULES: Final = {
     **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
 }
 
-# Verbs that run a command, which follows "--".
+# Subcommands that run a command, which follows "--".
 _COMMANDS: Final = ("exec", "join", "run")
 
-# Verbs that import so much that ``GeneratedCode`` saves more time than it takes.
+# Subcommands that import so much that ``GeneratedCode`` saves more time than it takes.
 _LARGE: Final = ("up", "start")
 
 
 class Subcommand(Protocol):
-    """What the module of a verb defines."""
+    """What the module of a subcommand defines."""
 
     def add_arguments(self, parser: argparse.ArgumentParser) -> None: ...
 
     def run(self, args: argparse.Namespace) -> int: ...
 
 
-# Verb → its one-line help.  Only the module of the verb that runs is imported, to start fast.  Pod
-# networks have verbs too, and other packages can add some.
+# Verb → its one-line help.  Only the module of the subcommand that runs is imported, to start fast.
+# Pod networks have subcommands too, and other packages can add some.
 SUBCOMMANDS: Final = {
     "up": "start a cluster",
     "down": "stop a cluster and remove its files",
@@ -110,7 +110,7 @@ def main(argv: list[str] | None = None) -> int:
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:
-        # The reader of a pipe (head, less) has ended.  Python flushes both streams at exit, which
+        # The reader of a pipe (head, less) has exited.  Python flushes both streams at exit, which
         # would fail again and give another exit code.
         nowhere = os.open(os.devnull, os.O_WRONLY)
         os.dup2(nowhere, 1)
@@ -171,8 +171,8 @@ def _run(arguments: list[str]) -> int:
         subcommand = None if chosen is None else _load(chosen, arguments)
     if subcommand is None and chosen is not None:
         parser.error(_explain_unknown(chosen, arguments))
-    # The help and some errors list all verbs.  Otherwise the parsers of the others are left out:
-    # making them would take longer than many a verb.
+    # The help and some errors list all subcommands.  Otherwise the parsers of the others are left
+    # out: making them would take longer than many a subcommand.
     is_alone = subcommand is not None and arguments[0] == chosen
     for name in SUBCOMMANDS:
         if name == chosen or not is_alone:
@@ -215,7 +215,7 @@ def _run(arguments: list[str]) -> int:
 
 
 def _explain_unknown(name: str, arguments: list[str]) -> str:
-    """Why there is no such verb, with what was probably meant."""
+    """Why there is no such subcommand, with what was probably meant."""
     if arguments[0] != name:
         return (
             f"'{arguments[0]}' must follow the subcommand, as in 'podwire status {arguments[0]} …'"
@@ -233,7 +233,7 @@ def module_of(name: str) -> str:
 
 
 def _load(name: str, arguments: list[str] | None) -> Subcommand | None:
-    """The verb of that name, or None; ``arguments`` is None if it is not going to run."""
+    """The subcommand of that name, or None; ``arguments`` is None if it is not going to run."""
     if name in SUBCOMMANDS and name not in networks.VERBS:
         module = module_of(name)
         if arguments is None or name not in _LARGE or module in sys.modules:

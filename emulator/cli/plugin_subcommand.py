@@ -1,4 +1,4 @@
-"""Runs verbs that are defined by a pod network or by another package."""
+"""Runs subcommands that are defined by a pod network or by another package."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class PluginSubcommand:
-    """Adds the option ``--name`` to a verb, and passes it the cluster of that name."""
+    """Adds the option ``--name`` to a subcommand, and passes it the cluster of that name."""
 
     def __init__(self, subcommand: Verb) -> None:
         self._subcommand = subcommand

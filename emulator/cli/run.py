@@ -1,4 +1,4 @@
-"""podwire run: a pod whose program is a command of this machine."""
+"""podwire run: create a pod that runs a host command."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ STARTED_WITHIN_S: Final = 30.0
 POLL_S: Final = 0.02
 # A program that cannot run is not to keep the machine busy.
 RESTART_PAUSE_S: Final = 1.0
-# What is never started again: not there, not executable, or ended by who wants it to end.
+# Never restarted: not found, not executable, or terminated on purpose.
 FINAL: Final = (NOT_EXECUTABLE, NOT_FOUND, 128 + signal.SIGINT, 128 + signal.SIGTERM)
 MAX_PORT: Final = 65535
 

@@ -1,4 +1,4 @@
-"""Shared by the verbs that work on a running cluster: the option ``--name``, and its cluster."""
+"""The option ``--name``, shared by the subcommands that operate on a running cluster."""
 
 from __future__ import annotations
 
@@ -32,5 +32,5 @@ async def node_socket(args: argparse.Namespace, node: str, *, hint: str = "") ->
 
 
 def run_async(main: Coroutine[Any, Any, T]) -> T:
-    """Run a verb's coroutine."""
+    """Run a subcommand's coroutine."""
     return asyncio.run(main)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 ARGV: Final = ["sh"]
 # The time after which a signal that the main thread has not noticed is sent again.
 UNNOTICED_S: Final = 0.05
-# The session's thread ends the reading of a line by this signal.
+# The session's thread interrupts the reading of a line with this signal.
 WITHDRAWAL: Final = signal.SIGUSR1
 
 
@@ -68,7 +68,7 @@ async def _script(path: str, style: str) -> int:
 
 
 class _WithdrawnError(Exception):
-    """The command that asked for a line has ended."""
+    """The command that requested a line has exited."""
 
 
 class _Session:
@@ -126,7 +126,7 @@ class _Session:
             signal.set_wakeup_fd(before_fd)
 
     def _edit(self, wanted: EditRequest) -> None:
-        """Open a text in an editor, which has the terminal meanwhile, and Ctrl-C."""
+        """Open text in an editor, which takes over the terminal and Ctrl-C."""
         before = signal.signal(signal.SIGINT, signal.SIG_IGN)
         try:
             edited = edit_text(wanted["program"], wanted["edit"], wanted["data"])
@@ -135,7 +135,7 @@ class _Session:
         self._send({"edited": edited})
 
     def _on_interrupt(self, signum: int, frame: FrameType | None) -> None:
-        """Handle Ctrl-C: it ends the reading of a line, or else the command that runs."""
+        """Handle Ctrl-C: interrupt the reading of a line, or else the running command."""
         with contextlib.suppress(BlockingIOError):
             self._wakeup.recv(64)  # it is noticed
         if self._reading:
@@ -145,7 +145,7 @@ class _Session:
         self._send({"signal": "INT"})
 
     def _on_withdrawal(self, signum: int, frame: FrameType | None) -> None:
-        """End the reading of a line that nobody waits for any more."""
+        """Cancel the reading of a line that is no longer needed."""
         with contextlib.suppress(BlockingIOError):
             self._wakeup.recv(64)
         if self._reading and self._is_withdrawn():
@@ -153,7 +153,7 @@ class _Session:
             raise _WithdrawnError
 
     def _is_withdrawn(self) -> bool:
-        """Whether the command that asked for a line has ended: the shell wants something else."""
+        """Whether the command that requested a line has exited: the shell wants something else."""
         return self._for_command and not self._prompts.empty()
 
     def _request(self, wanted: str | EditRequest | int | BaseException) -> None:
@@ -179,8 +179,8 @@ class _Session:
     def _read_line(self, prompt: str) -> ExecInput | None:
         """Read a line from the terminal.
 
-        Ctrl-C discards the typed line; if a command reads the input (no prompt), it ends the
-        command.  None if Ctrl-C has done that already, or if the command has ended by itself.
+        Ctrl-C discards the typed line; if a command reads the input (no prompt), it stops the
+        command.  None if Ctrl-C has done that already, or if the command has exited by itself.
         """
         try:
             self._for_command = not prompt
@@ -206,7 +206,7 @@ class _Session:
         return None if line is None else {"stdin": f"{line}\n".encode()}
 
     def _send(self, item: ExecInput) -> None:
-        # The loop is closed if the shell has ended meanwhile.
+        # The loop is closed if the shell has already exited.
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._to_node.put_nowait, item)
 

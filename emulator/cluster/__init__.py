@@ -1,1 +1,1 @@
-"""A cluster as a whole: cluster file, addresses, directory, credentials, supervised processes."""
+"""Clusters: the cluster file, addresses, state directory, credentials and supervised processes."""

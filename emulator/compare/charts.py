@@ -16,9 +16,9 @@ LEFT: Final = 250
 RIGHT: Final = 70
 TOP: Final = 64
 BAR: Final = 13
-# Nobody notices a millisecond.
+# A millisecond is imperceptible.
 LEAST_BAR: Final = 0.001
-# Colours that people who see few of them can tell apart (Okabe and Ito).
+# A colour-blind-safe palette (Okabe and Ito).
 COLOURS: Final = ("#0072b2", "#e69f00", "#56b4e9", "#009e73", "#d55e00", "#cc79a7", "#999999")
 
 

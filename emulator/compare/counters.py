@@ -1,7 +1,7 @@
-"""Counts what nodes send for their pod network, by rules of their own firewall.
+"""Counts the control traffic of a pod network with rules in each node's firewall.
 
-The rules have no target: they only count.  Packets of pods do not pass OUTPUT, or are none as long
-as nobody pings.
+The rules have no target: they only count.  Pod packets either bypass OUTPUT or are absent while no
+ping runs.
 """
 
 from __future__ import annotations

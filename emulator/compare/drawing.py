@@ -1,4 +1,4 @@
-"""Which charts are made of the figures."""
+"""Selects the charts to draw from the results."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def charts(table: Table, networks: Sequence[str]) -> dict[str, str]:
 
 
 def _count_known(rows: Mapping[str, Mapping[str, Figure]]) -> int:
-    """How many times are known, not only that they are longer than somebody waited."""
+    """Count the times that were measured, as opposed to timeouts."""
     results = [figure for name in TIMES for figure in rows.get(name, {}).values()]
     return sum(not math.isinf(figure.median) for figure in results)
 

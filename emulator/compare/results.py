@@ -1,4 +1,4 @@
-"""From the values of single runs to the figures of the table, the CSV file and the charts; pure."""
+"""Aggregates single runs into the results for the table, the CSV file and the charts; pure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the scenario many times, on all processors."""
+"""Runs the scenario many times, on all CPUs."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ VIRTUAL_TIME: Final = "virtual time"
 PROCESSES: Final = "processes"
 # More nodes than this on one host are not themselves any more.
 MAX_PROCESSES: Final = 100
-# A run that takes longer tells what it does.
+# A run that takes longer reports its progress.
 LONG_S: Final = 10.0
 # A single link matters as much in a larger cluster, but takes long to watch there.  What nodes send
 # for a change is lost there in what they send anyway.
@@ -81,11 +81,11 @@ def pace_of(nodes: int, repeats_s: float) -> Pace:
 def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
     """Run all jobs, and return each with its result as it comes.
 
-    Those with processes come last, one after the other, as they share the processors.
+    Those with processes come last, one after the other, as they share the CPUs.
     """
     virtual = [job for job in jobs if job.setting.clock == VIRTUAL_TIME]
     if virtual:
-        # The pool ends its processes when the caller ends, also by Ctrl-C.
+        # The pool stops its processes when the caller exits, even on Ctrl-C.
         count = min(len(virtual), os.cpu_count() or 1)
         with (
             tempfile.TemporaryDirectory(prefix="podwire-compare-") as folder,
@@ -98,9 +98,9 @@ def run_all(jobs: Sequence[Job]) -> Iterator[tuple[Job, Run | Failure]]:
 
 
 def _prepare(folder: str) -> None:
-    """Leave Ctrl-C to the caller, and warnings of nodes that die in the scenario to nobody.
+    """Leave Ctrl-C to the caller, and suppress warnings of nodes that die in the scenario.
 
-    ``folder`` is for temporary files: the caller removes it, also if it ends this process.
+    ``folder`` is for temporary files: the caller removes it, even if it kills this process.
     """
     tempfile.tempdir = folder
     logging.lastResort = None

@@ -86,7 +86,7 @@ PAUSE_S: Final = 2.0
 # An answer takes milliseconds, also through another node.
 PING_TIMEOUT_S: Final = 0.2
 PING_EVERY_S: Final = 0.2
-# A healed link is used again at once, or when the next packet is sent.
+# A healed link is used again immediately, or when the next packet is sent.
 HEAL_S: Final = 10.0
 
 

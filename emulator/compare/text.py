@@ -1,4 +1,4 @@
-"""The figures as a table for people, and as CSV."""
+"""Formats the results as a table and as CSV."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CSV_COLUMNS: Final = (
 )
 
 
-# What the words of the tables mean, with something that everybody knows to measure them by.
+# The legend of the tables, with familiar values for comparison.
 LEGEND: Final = """\
 median (p99): the median of all samples, with the 99th percentile in parentheses
 >N: not within N seconds    -: not applicable to this network    machine: a node, or etcd

@@ -1,4 +1,4 @@
-"""What an error of a test's cluster adds to the API server's words: what there is, what to try."""
+"""Adds hints to API server errors in tests: which objects exist, and what to try."""
 
 from __future__ import annotations
 

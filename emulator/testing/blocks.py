@@ -1,4 +1,4 @@
-"""Context managers that say so when they are used in a way that does nothing."""
+"""Context managers that report uses that would have no effect."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Block(AbstractAsyncContextManager[T]):
             text = f"cluster.{self._name}(…) had no effect: {self._hint}"
             warnings.warn(text, RuntimeWarning, stacklevel=2)
 
-    if not TYPE_CHECKING:  # type checkers refuse these by themselves
+    if not TYPE_CHECKING:  # type checkers already reject these
 
         def __await__(self) -> NoReturn:
             self._reject()

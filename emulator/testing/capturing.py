@@ -49,7 +49,7 @@ async def capture(
             try:
                 yield packets
             finally:
-                # It brings what has not come yet, and ends.
+                # The stream delivers the remaining packets and closes.
                 ended.set()
 
 

@@ -1,7 +1,6 @@
-"""Brings a shared cluster back to what it was, between the tests that use it.
+"""Resets a shared cluster between the tests that use it.
 
-What is new is found by the revision at which etcd stored it, so that a test pays for what it has
-made and for nothing else.
+New objects are found by their etcd revision, so the cost depends only on what the test created.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ NODE_KEYS: Final = PREFIX + b"minions/"
 # Kinds that make others again, and what can only go when it is empty.
 OWNERS: Final = ("deployments", "daemonsets", "statefulsets", "replicasets", "cronjobs", "jobs")
 LAST: Final = ("namespaces", "customresourcedefinitions")
-# These go by themselves, or belong to nobody's test.  So do pods in kube-system: those of cluster
+# These go by themselves, or belong to no test.  So do pods in kube-system: those of cluster
 # DNS are made again when one is lost.
 LEFT_ALONE: Final = ("events", "leases", "endpoints", "endpointslices")
 TIMEOUT_S: Final = 30.0
@@ -127,7 +126,7 @@ def _kept(node: Object) -> Object:
 
 
 def parse_key(key: str) -> Stored | None:
-    """What a key in etcd stands for; None for what is left alone."""
+    """Return the object behind an etcd key; None for keys that are ignored."""
     if key.split("/")[2] in LEFT_ALONE:
         return None  # most keys are those of events
     for kind in load_kinds():

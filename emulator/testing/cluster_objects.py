@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import Completed
 
-# How long a cluster has to do what was asked for, unless the caller says otherwise.
+# The default timeout of operations.
 TIMEOUT_S: Final = 30.0
 
 

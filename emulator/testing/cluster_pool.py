@@ -1,6 +1,6 @@
-"""The clusters of tests that want a new one each: one starts ahead, and ended ones end meanwhile.
+"""A pool for tests that each need a new cluster; clusters start and stop in the background.
 
-While a test runs, the cluster of the next one starts, so that it is up when that test begins.
+While a test runs, the next test's cluster starts, so that it is up when that test begins.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class ClusterPool:
         if self._ahead is not None:
             (wanted, cluster), self._ahead = self._ahead, None
             if wanted == _Circumstances.now(settings) and not outlive:
-                # If it failed, the next one tells why.
+                # If it failed, the next one reports the reason.
                 with contextlib.suppress(PodwireError):
                     return cluster.start()
             else:

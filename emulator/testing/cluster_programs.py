@@ -234,7 +234,7 @@ class ClusterPrograms(ClusterObjects):
             self._dns_answers = True
         async with advised(self._api, namespace):
             if node:
-                await self._api.client.get(NODES, "", node)  # it says so if there is none
+                await self._api.client.get(NODES, "", node)  # raises if there is none
             await self._api.client.create(PODS, program_pod(name, namespace, labels, node))
         try:
             found = await self.wait(f"pod/{name}", namespace=namespace)

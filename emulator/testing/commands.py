@@ -42,7 +42,7 @@ async def run_in_pod(
     try:
         socket = await client.web_socket(path, params=params, protocols=PROTOCOLS)
     except aiohttp.WSServerHandshakeError as error:
-        await client.get(PODS, namespace, pod)  # it says so if there is none
+        await client.get(PODS, namespace, pod)  # raises if there is none
         raise PodwireError(f"{pod}: {error.message or 'its container is not running'}") from None
     output = {STDOUT: bytearray(), STDERR: bytearray()}
     code = 0

@@ -1,4 +1,4 @@
-"""The connection of one event loop to the API server; it ends with the loop at the latest."""
+"""One event loop's connection to the API server; it is closed with the loop at the latest."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 
 
 class Connection:
-    """``objects`` over a client that nobody has to close.
+    """``objects`` over a client that closes automatically.
 
-    Each test has an event loop of its own, and a cluster may live longer.  Loops end their
-    asynchronous generators before they close, whoever runs them: so one of these closes the client.
+    Each test has a separate event loop, and a cluster may live longer.  Loops finalize their
+    asynchronous generators before they close, with any runner, so one of these closes the client.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, client: RestClient) -> None:

@@ -33,7 +33,7 @@ FIELD_MANAGER: Final = "podwire"
 
 
 def read_manifest(manifest: Manifest) -> list[Object]:
-    """The objects of a file, a folder, a text of several lines or in braces, or of mappings.
+    """The objects of a file, a directory, a text of several lines or in braces, or of mappings.
 
     Raises UsageError with the file's name.
     """

@@ -1,4 +1,4 @@
-"""Files with the packets of each node while a test runs."""
+"""Records each node's packets to a file while a test runs."""
 
 from __future__ import annotations
 

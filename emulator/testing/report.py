@@ -1,4 +1,4 @@
-"""What a failed test's cluster looked like, for its report."""
+"""Collects the state of a failed test's cluster for the test report."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TIMEOUT_S: Final = 10.0
 
 
 def describe(cluster: Cluster, *, logs: bool = False) -> dict[str, str]:
-    """Texts by their titles; only what there is something to say about.
+    """Return the non-empty sections by title.
 
     Never raises: the test's own failure must be shown.
     """

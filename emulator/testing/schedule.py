@@ -34,7 +34,7 @@ TIMES: Final = ("delay", "jitter")
 
 
 class Entry(NamedTuple):
-    """One fault: ``lasts_s`` is None if it ends with the schedule."""
+    """One fault: ``lasts_s`` is None if it lasts for the whole schedule."""
 
     at_s: float
     lasts_s: float | None

@@ -60,7 +60,7 @@ def _matches(obj: Mapping[str, Any] | None, path: str, wanted: str) -> bool:
 
 
 def is_ready(obj: Mapping[str, Any] | None) -> bool:
-    """Whether an object does what it is for: pods run, rollouts are complete, jobs have ended."""
+    """Whether an object is ready: pods run, rollouts are complete, jobs have finished."""
     if obj is None or (obj.get("metadata") or {}).get("deletionTimestamp"):
         return False
     status, spec = _status(obj), obj.get("spec") or {}

@@ -1,7 +1,7 @@
-"""Lets programs of this machine run in the network of a pod or of the node.
+"""Lets host programs run in the network of a pod or of the node.
 
-A program joins over the control socket: it gets the real network namespace beside the emulated one
-as a descriptor, and keeps the connection until it ends.
+A program joins over the control socket: it receives a descriptor of the host network namespace that
+backs the emulated one, and keeps the connection open until it exits.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ class JoinedPrograms:
         It is answered with ``hostname``, ``files``, and the descriptors of the user and the network
         namespace; with ``missing`` if the pod is not on this node; or with ``error``.  When the
         network is removed, ``gone`` follows.  A program that ``owns`` its pod takes it along,
-        however it ends.
+        however it exits.
         """
         pod = call.param("pod", str)
         try:
@@ -132,7 +132,7 @@ class JoinedPrograms:
             try:
                 files[path] = (self._config.root / path.lstrip("/")).read_bytes()
             except OSError:
-                continue  # the node has none of its own
+                continue  # the node has no separate one
         return Place(self._kernel.root, name, files)
 
 

@@ -106,7 +106,7 @@ def namespace_of(kernel: Kernel, ip: int) -> NetNs:
 
 
 async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
-    """Connect, then close the connection at once."""
+    """Connect, then close the connection immediately."""
     try:
         connection = ns.sockets.tcp_connect(
             Endpoint(parse_ip(probe.dst), probe.port), iss=probe.number
@@ -198,4 +198,4 @@ async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
 
 
 def _ignore() -> None:
-    """Ignore notifications after the probe has ended."""
+    """Ignore notifications after the probe has finished."""

@@ -1,1 +1,1 @@
-"""What a node decides by itself, without I/O."""
+"""A node's pure logic, without I/O."""

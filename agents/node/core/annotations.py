@@ -1,6 +1,6 @@
-"""What a Node says of its network, for those who look at the cluster by the Kubernetes API.
+"""The annotations that describe a Node's network to clients of the Kubernetes API.
 
-These are annotations, as upstream's ``spec.podCIDR`` cannot change and would make others act.
+Upstream's ``spec.podCIDR`` is not used: it is immutable, and other components would act on it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ LINKS: Final = "podwire.dev/links"
 def network_annotations(
     subnets: Iterable[str], faults: Mapping[str, Impairment], detours: Mapping[str, str]
 ) -> dict[str, str]:
-    """The annotations, of which an empty one has nothing to say.
+    """The annotations; an empty value means no information.
 
     ``faults`` and ``detours`` have addresses of machines.
     """

@@ -1,4 +1,4 @@
-"""How ``podwire status`` calls the Service that pods ask for names."""
+"""The name under which ``podwire status`` shows the cluster's DNS Service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports of this machine that lead to ports of a node, as ``docker run -p`` publishes them."""
+"""Host ports that are forwarded to ports of a node, like those of ``docker run -p``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOOPBACK: Final = "127.0.0.1"
 
 
 class PublishedPort(NamedTuple):
-    """``host:real_port`` of this machine leads to ``port`` of the node."""
+    """``host:real_port`` of the host is forwarded to ``port`` of the node."""
 
     host: str
     real_port: int

@@ -1,7 +1,7 @@
-"""Opens a node's NodePorts again in the first moments of a restart.
+"""Reopens a node's NodePorts at the very beginning of a restart.
 
-Clients that connect then wait until the rules are there.  Otherwise they would be refused for as
-long as the node starts, which on a busy machine takes most of a second.
+Clients that connect early wait until the rules are installed.  Otherwise their connections would be
+refused during the node's startup, which takes most of a second on a busy host.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class HostPorts:
-    """Opens ports as kube-proxy reports them, for everybody, and others for the cluster's user."""
+    """Opens ports as kube-proxy reports them, for all users, and others for the cluster's user."""
 
     def __init__(self, sockets: NodePorts, early: EarlyPorts) -> None:
         self._sockets = sockets

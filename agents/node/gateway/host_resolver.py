@@ -1,4 +1,4 @@
-"""Asks the name servers of the host's network, for ``externalDNS``."""
+"""Queries the host's name servers, for ``externalDNS``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 PORT: Final = 53
 HOST_CONFIG: Final = Path("/etc/resolv.conf")
-# For all servers together: a pod's own attempt ends after five seconds.
+# For all servers together: a pod's own attempt times out after five seconds.
 TIMEOUT_S: Final = 4.0
 
 
@@ -31,7 +31,7 @@ def servers_of_host() -> Sequence[Server]:
 
 
 class HostResolver:
-    """``servers`` tells whom to ask; the one that answered last is asked first."""
+    """``servers`` lists the name servers; the last to respond is queried first."""
 
     def __init__(self, servers: Callable[[], Sequence[Server]]) -> None:
         self._servers = servers

@@ -1,10 +1,10 @@
-"""The name server that nodes find in their /etc/resolv.conf: the gateway's.
+"""The gateway's name server, which nodes find in their /etc/resolv.conf.
 
-It knows the cluster's machines by name, as the name servers of virtual machines and of Docker do.
-It refuses names outside the cluster at once, so that nobody waits for them; with ``externalDNS`` it
-passes them on to the name servers of the host's network.  Of names like ``web`` or ``web.default``,
-for which programs ask at the end of their search list, it says that there are none, as the Internet
-does: whoever has mistyped a Service must see that it does not exist.
+It resolves the cluster's hostnames, like the name servers of virtual machines and of Docker.
+External names get REFUSED immediately, so that clients do not wait; with ``externalDNS`` they are
+forwarded to the host's name servers.  Names like ``web`` or ``web.default``, which programs query
+at the end of their search list, get NXDOMAIN as on the Internet, so that a mistyped Service is
+reported as nonexistent.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ PORT: Final = 53
 _HEADER_BYTES: Final = 12
 _MAX_LABEL_BYTES: Final = 63
 _RESPONSE: Final = 0x80
-# The type A and the class IN, as a question ends.
+# The type A and the class IN, at the end of a question.
 _ADDRESS: Final = b"\0\1\0\1"
 # Nodes come and go.
 _MACHINE_TTL_S: Final = 10
@@ -38,7 +38,7 @@ _NO_DOMAINS: Final = frozenset(
 )
 # A connection is closed that sends no question in this time.
 READ_TIMEOUT_S: Final = 5.0
-# Questions that wait for the host's servers; more are refused.
+# Queries that wait for the host's servers; more get REFUSED.
 MAX_WAITING: Final = 100
 
 
@@ -116,7 +116,7 @@ class NameServer(asyncio.DatagramProtocol):
         return answer or _without_answer(query, _SERVER_FAILURE)
 
     def _answer_alone(self, query: bytes) -> bytes | None:
-        """The answer that needs nobody else; None if the host's servers are to be asked."""
+        """Return the local response; None if the query must go to the host's servers."""
         labels, end = _read_name(query)
         if len(labels) == 1 and (ip := self._machine(labels[0].decode("latin-1"))):
             return _with_address(query, end, parse_ip(ip))

@@ -70,7 +70,7 @@ class NodePorts:
         self._settled = asyncio.Event()
         self._listeners: dict[tuple[str, int], Listener] = {}
         self._published: list[Listener] = []
-        # Why a port is not open, if the log says so already.
+        # Why a port is not open, if that has already been logged.
         self._reported: dict[tuple[str, int], str | None] = {}
         # Ports that are open at another number.
         self._moved: dict[tuple[str, int], int] = {}
@@ -81,7 +81,7 @@ class NodePorts:
     ) -> None:
         """Set the wanted (protocol "tcp" or "udp", port) pairs; takes effect in ``run``.
 
-        Everybody can use ``ports``, and only this process's user those that are ``guarded``.
+        Any user can use ``ports``, and only this process's user those that are ``guarded``.
         """
         self._guarded = frozenset(guarded)
         self._wanted = tuple(sorted({*ports, *self._guarded}))
@@ -94,7 +94,7 @@ class NodePorts:
         return self._moved.get(key, port) if key in self._listeners else 0
 
     async def until_settled(self) -> None:
-        """Return when the wanted ports are open, or the log says why one is not."""
+        """Return when the wanted ports are open, or the reason for a failure is logged."""
         await self._settled.wait()
 
     async def publish(self, ports: Iterable[PublishedPort]) -> None:

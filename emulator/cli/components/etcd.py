@@ -96,7 +96,7 @@ async def _serve(options: Options, is_open: bool, env: RoleEnv) -> Any:
 
 
 def _direct_log(options: Options) -> None:
-    """Set up logging as --log-outputs and --log-level say."""
+    """Set up logging according to --log-outputs and --log-level."""
     root = logging.getLogger()
     root.setLevel(_LEVELS[options.log_level])
     (first,) = root.handlers

@@ -1,9 +1,8 @@
-"""Shared by the verbs that run a single role in this terminal (``controlplane``, ``node``).
+"""Shared by the subcommands that run one component in a terminal (``controlplane``, ``node``).
 
-The roles of such a cluster find each other through one directory, so they need the same
-``PODWIRE_HOME`` and cluster name.  The control plane writes credentials there and nodes wait for
-them; every role has its control socket in ``run/``, where ``podwire status`` and other verbs find
-it.
+Such components find each other through one directory, so they need the same ``PODWIRE_HOME`` and
+cluster name.  The control plane writes credentials there and nodes wait for them.  Every component
+has its control socket in ``run/``, where ``podwire status`` and other subcommands find it.
 """
 
 from __future__ import annotations
@@ -72,7 +71,7 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
 
 
 def cluster_plan(args: argparse.Namespace) -> ClusterPlan:
-    """The plan of a cluster whose roles are started one by one; writes nothing."""
+    """The plan of a cluster whose components are started one by one; writes nothing."""
     text = read_file(args.file)
     endpoints, access = _endpoints(args.etcd_endpoints), etcd_access(args)
     with name_file_in_errors(args.file):
@@ -97,9 +96,10 @@ def join_cluster(
 ) -> Iterator[tuple[ClusterPlan, ClusterDirectory]]:
     """Lock the cluster's directory for ``component``; its other components may hold it too.
 
-    Also locks the cluster's block of loopback addresses in the same way if one of ``hosts``, the
-    addresses this role uses, is in it.  Yields the plan with the folder of the control sockets.
-    Raises UsageError if ``podwire up`` runs this cluster, or another cluster uses the addresses.
+    Also locks the cluster's loopback range of loopback addresses in the same way if one of
+    ``hosts``, the addresses this component uses, is in it.  Yields the plan with the directory of
+    the control sockets. Raises UsageError if ``podwire up`` runs this cluster, or another cluster
+    uses the addresses.
     """
     directory = ClusterDirectory(plan.spec.name)
     try:
@@ -143,7 +143,7 @@ def check_ip(flag: str, text: str) -> str:
 
 
 def run_in_terminal(component: Component, name: str, directory: ClusterDirectory) -> int:
-    """Run a role until Ctrl-C or until its directory is removed; its log goes to stderr."""
+    """Run a component until Ctrl-C or until its directory is removed; its log goes to stderr."""
 
     def failed(error: str) -> None:
         """Do nothing: the log has the error already."""
@@ -161,7 +161,7 @@ def run_in_terminal(component: Component, name: str, directory: ClusterDirectory
 
 
 async def _check_directory(directory: ClusterDirectory) -> None:
-    """Raise UsageError when the directory is removed: no verb could find this role any more."""
+    """Raise UsageError when the directory is removed: no subcommand could find the component."""
     while True:
         await asyncio.sleep(CHECK_INTERVAL_S)
         if not directory.exists():

@@ -1,8 +1,8 @@
-"""The name and address of this machine or container, for nodes that are given no others.
+"""The name and address of the host or container, as defaults for a node.
 
-As with a kubelet, a node is called like its host.  Containers are often called by their ID, which
-differs each time one is made: then the node has the name that the engine's DNS knows, without
-the project's.  So the first container of ``docker compose up --scale node=5`` is ``node-1``.
+Like a kubelet, a node is named after its host.  A container's hostname is often its ID, which
+changes when it is recreated; the node then takes the name from the engine's DNS, without the
+project prefix.  So the first container of ``docker compose up --scale node=5`` is ``node-1``.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import subprocess
 from typing import Final
 
 _CONTAINER_ID: Final = re.compile(r"[0-9a-f]{12}")
-# The engine's DNS answers at once, also if it does not know.
+# The engine's DNS responds immediately, even for unknown names.
 DNS_TIMEOUT_S: Final = 5.0
 
 

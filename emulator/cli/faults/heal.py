@@ -1,4 +1,4 @@
-"""podwire heal: end the faults of links, machines and programs."""
+"""podwire heal: remove the faults of links, machines and programs."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ async def _run(args: argparse.Namespace) -> int:
     try:
         await injector.heal(faults)
     finally:
-        # Some may have ended even if others could not, as on a full disk.
+        # Some may have been healed even if others could not, as on a full disk.
         after = await fetch_status(args)
         remaining, away = injector_of(after).faults(), failed_servers(after)
         later = f"; it becomes ready when {away} can be reached" if away else ""

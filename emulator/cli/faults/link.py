@@ -1,4 +1,4 @@
-"""What ``podwire cut``, ``impair`` and ``heal`` have in common."""
+"""Code shared by ``podwire cut``, ``impair`` and ``heal``."""
 
 from __future__ import annotations
 

@@ -47,7 +47,7 @@ def create(args: argparse.Namespace, log: Callable[[str], None]) -> str:
     for line in (*translation.warnings, *image, *translation.chosen):
         log(f" • {line}")
     options = argparse.Namespace(ttl=None, with_parent=False)
-    with contextlib.redirect_stdout(io.StringIO()):  # kind says other things
+    with contextlib.redirect_stdout(io.StringIO()):  # kind prints different messages
         # Not fresh: a cluster that was stored since the check above must not be wiped either.
         code = up.run_cluster(request, spec, options, time.monotonic(), fresh=False, detach=True)
     if code:
@@ -81,7 +81,7 @@ def _translate(path: str | None, name: str | None) -> Translation:
 
 
 def exists(name: str) -> bool:
-    """True if a cluster of this valid name runs or is stored, whoever created it."""
+    """True if a cluster of this valid name runs or is stored, regardless of its creator."""
     directory = ClusterDirectory(name)
     path = directory.path
     return directory.is_running() or has_state(path) or read_record(path) is not None

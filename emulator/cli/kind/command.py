@@ -1,7 +1,7 @@
-"""The verbs of kind 0.2x, their options and what they print.
+"""The subcommands of kind 0.2x, their options and what they print.
 
 Sources: kind's pkg/cmd and pkg/cluster.  What an emulated cluster cannot have is rejected with the
-reason, or gets a warning.  The verbs see only the clusters that ``create cluster`` made.
+reason, or gets a warning.  The subcommands see only the clusters that ``create cluster`` made.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def log(args: argparse.Namespace, text: str) -> None:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """Add kind's verbs."""
+    """Add kind's subcommands."""
     _add_common(parser)
     parser.set_defaults(quiet=False, verbosity=0)
     subcommands = parser.add_subparsers(metavar="SUBCOMMAND", required=True)
@@ -54,7 +54,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Run the chosen verb."""
+    """Run the chosen subcommand."""
     if args.verbosity > 0:
         log(args, "--verbosity: not emulated; see 'podwire logs' for details")
     code: int = args.run_kind(args)
@@ -217,7 +217,7 @@ def _delete(args: argparse.Namespace, name: str) -> bool:
 
 
 def _clusters(args: argparse.Namespace) -> list[str]:
-    """The only clusters that the verbs see."""
+    """The only clusters that the subcommands see."""
     option = getattr(args, "kubeconfig", None)
     return kind_clusters(kubeconfig.paths(None) + ([Path(option)] if option else []))
 

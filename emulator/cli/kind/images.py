@@ -1,4 +1,4 @@
-"""Images that ``kind load`` brings: real ones if the cluster can run them, else built-in ones."""
+"""Implements ``kind load``: real images if the cluster can run them, otherwise built-in ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Adds clusters to the user's kubeconfig, as kind does, and takes them out again."""
+"""Adds clusters to the user's kubeconfig, as kind does, and removes them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells the clusters that ``podwire kind`` created from all others, which it must never touch."""
+"""Distinguishes the clusters of ``podwire kind`` from all others, which it must never touch."""
 
 from __future__ import annotations
 

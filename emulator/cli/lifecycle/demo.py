@@ -86,7 +86,7 @@ class Demo:
     """The steps that every pod network has; ``Network.demonstrate`` adds those of the network."""
 
     def __init__(self, name: str, network: type[Network], scratch: Path, *, keep: bool) -> None:
-        """``keep`` leaves the cluster up when this process ends, also if it fails."""
+        """``keep`` leaves the cluster up when this process exits, even if it fails."""
         self.name = name
         self._network = network
         self._keep = keep

@@ -1,4 +1,4 @@
-"""podwire doctor: check what Podwire needs of this machine."""
+"""podwire doctor: check that the host meets Podwire's requirements."""
 
 from __future__ import annotations
 

@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
 def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
     """Stop the cluster, with ``keep`` of its state, and wait; False if it is not running.
 
-    Raises UsageError if the roles were started one by one.
+    Raises UsageError if the components were started one by one.
     """
     name = directory.name
     if not directory.is_running():

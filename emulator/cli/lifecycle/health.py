@@ -1,4 +1,4 @@
-"""Health checks for ``status`` and ``nodes``: a stopped or stuck process does not answer."""
+"""Health checks for ``status`` and ``nodes``: a stopped or stuck process does not respond."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_serv
 
 
 async def check_health(components: Iterable[ComponentStatus]) -> None:
-    """Probe all ready roles at once and set their ``responding`` and ``ready``.
+    """Probe all ready components concurrently and set their ``responding`` and ``ready``.
 
     ``components`` are from the supervisor's status.  A node is probed at its ``control`` socket,
     the control plane at its ``server``, etcd at the first of its ``endpoints``.  A node also gets
@@ -88,7 +88,7 @@ def disk_faults(directory: str) -> list[str]:
 
 
 async def _probe(component: ComponentStatus) -> Mapping[str, object] | None:
-    """The status a node reports, empty for other roles; None if the role does not answer."""
+    """Return a node's status, empty for other components; None if there is no response."""
     response: Mapping[str, object] = {}
     try:
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):

@@ -1,4 +1,4 @@
-"""podwire nodes: add nodes to a running cluster, and take some away."""
+"""podwire nodes: add nodes to a running cluster, or remove them."""
 
 from __future__ import annotations
 
@@ -125,7 +125,7 @@ async def _join(
 def _describe_failed_addition(
     before: ClusterStatus, after: ClusterStatus, wanted: str, following: list[str]
 ) -> str:
-    """Say whether the node that failed to join remains, and which nodes were not added."""
+    """Report whether the node that failed to join remains, and which nodes were not added."""
     known = {node["name"] for node in before["nodes"]}
     new = [node["name"] for node in after["nodes"] if node["name"] not in known]
     name = next((each for each in new if wanted in ("", each)), None)

@@ -1,4 +1,4 @@
-"""Shows how far ``podwire up`` is."""
+"""Shows the progress of ``podwire up``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# Clusters up to this size are up before anybody wonders.
+# Clusters up to this size start too quickly to need progress lines.
 FEW_NODES: Final = 20
 # Between two lines of a log.
 LINE_EVERY_S: Final = 2.0
@@ -19,7 +19,7 @@ CLEAR_LINE: Final = "\r\x1b[K"
 
 
 class Progress:
-    """On stderr: a bar if that is a terminal, and else now and then a line, for many nodes."""
+    """On stderr: a bar on a terminal, otherwise periodic lines for large clusters."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._has_bar = sys.stderr.isatty()
@@ -48,6 +48,6 @@ class Progress:
 
 
 def _write(text: str) -> None:
-    # Whoever does not read it still wants the cluster.
+    # A caller that does not read it still wants the cluster.
     with contextlib.suppress(OSError):
         print(text, end="", file=sys.stderr, flush=True)

@@ -1,4 +1,4 @@
-"""podwire start: continue a cluster that was stopped or ended by itself."""
+"""podwire start: resume a cluster that was stopped or exited by itself."""
 
 from __future__ import annotations
 

@@ -95,7 +95,7 @@ async def _watch(args: argparse.Namespace) -> int:
 
 async def _status(args: argparse.Namespace) -> ClusterStatus:
     status = await fetch_status(args)
-    # Without a supervisor, the status was just made from the answers of the roles.
+    # Without a supervisor, the status was just made from the answers of the components.
     if status["supervisor"] is not None:
         await check_health([status["etcd"], status["controlplane"], *machines_of(status)])
         sockets = ClusterDirectory(status["name"]).sockets
@@ -172,7 +172,7 @@ def _network(topology: Topology, status: ClusterStatus) -> Iterator[str]:
 
 
 def _external_services(components: Iterable[ComponentStatus]) -> Iterator[str]:
-    """How programs on this machine reach Services at nodes' and load balancers' addresses."""
+    """How programs on the host reach Services at nodes' and load balancers' addresses."""
     balanced: set[tuple[str, str, int]] = set()
     for node in components:
         for each in node.get("external_services", ()):

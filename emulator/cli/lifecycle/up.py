@@ -53,13 +53,13 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.supervisor.starting import Step
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
-# How often new log lines are printed in the foreground, and how many at once: a person must be able
-# to follow them, even if a hundred nodes log at the same time.
+# How often new log lines are printed in the foreground, and how many each time: a person must be
+# able to follow them, even if a hundred nodes log at the same time.
 LOG_POLL_S: Final = 0.5
 MAX_LINES_PER_POLL: Final = 20
 STDOUT: Final = 1
 STDERR: Final = 2
-# What ends a command that waits for a cluster.
+# Signals that interrupt a command that waits for a cluster.
 INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -238,7 +238,7 @@ def run_cluster(
     directory = ClusterDirectory(spec.name)
     retention: RetentionPolicy | None = None
     try:
-        # Whoever gives up leaves no lock and no folder.
+        # An aborted start leaves no lock and no directory.
         with interrupts_deferred():
             directory.lock()
             if only_new:
@@ -311,7 +311,7 @@ def _give_up(directory: ClusterDirectory, retention: RetentionPolicy) -> None:
 
 
 def _show_logs(folder: Path, stop: threading.Event) -> None:
-    """Copy new log lines of all roles to stderr until ``stop`` is set."""
+    """Copy new log lines of all components to stderr until ``stop`` is set."""
     logs = LogLines(folder, new_only=True)
     while not stop.wait(LOG_POLL_S):
         new = logs.read()
@@ -416,8 +416,8 @@ def _detached(
 ) -> int:
     """Fork the supervisor into its own session and wait until the cluster is up or has failed.
 
-    If this process ends before that, the supervisor stops the cluster.  INTERRUPTS are blocked:
-    from the fork on, whoever interrupts this command must find it waiting.
+    If this process exits before that, the supervisor stops the cluster.  INTERRUPTS are blocked:
+    from the fork on, an interrupt of this command must find it waiting.
     """
     if (caller := waiting_caller()) is not None:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, INTERRUPTS)
@@ -460,7 +460,7 @@ def _supervise_here(
     retention: RetentionPolicy,
     caller: Caller,
 ) -> int:
-    """Be the supervisor, and tell the caller when the cluster is up; errors are raised.
+    """Run the supervisor, and notify the caller when the cluster is up; errors are raised.
 
     The output is then the cluster's status.
     """
@@ -493,7 +493,7 @@ def _supervise_here(
 
 
 def _not_up(plan: ClusterPlan, reason: str | None) -> str:
-    """Why a cluster ended before it was up."""
+    """Explain why a cluster stopped before it was up."""
     return f"cluster {plan.spec.name!r} failed to start: {reason or 'it was shut down'}"
 
 
@@ -545,7 +545,7 @@ def _supervisor_process(
     _write_to_log(plan)
 
     def send(message: dict[str, Any]) -> None:
-        # Fails if the process that waits for the cluster has ended.
+        # Fails if the process that waits for the cluster has exited.
         with contextlib.suppress(OSError):
             terminal.sendall(json.dumps(message).encode() + b"\n")
 
@@ -569,7 +569,7 @@ def _supervisor_process(
             private_descriptors=(terminal.fileno(), *lifetime.descriptors()),
             abort_descriptor=terminal.fileno(),
         )
-        # Received only if the cluster ended before it was up.
+        # Received only if the cluster stopped before it was up.
         send({"error": _not_up(plan, end.reason), "usage": False})
     except PodwireError as error:
         send({"error": str(error), "usage": isinstance(error, UsageError)})

@@ -1,1 +1,1 @@
-"""A running cluster, as its user's tools reach it: by its name and its control sockets."""
+"""Client-side access to a running cluster, by its name and its control sockets."""

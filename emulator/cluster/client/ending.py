@@ -74,7 +74,7 @@ async def stop(directory: ClusterDirectory, *, keep: bool = False) -> None:
 async def _until_ended(pid: int) -> bool:
     """Wait up to ENDING_POLL_S for a process to exit; True if it may have exited."""
     process, loop, ended = WatchedProcess(pid), asyncio.get_running_loop(), asyncio.Event()
-    descriptors = process.descriptors()  # none where the system cannot tell
+    descriptors = process.descriptors()  # none where the OS does not list them
     try:
         for descriptor in descriptors:
             loop.add_reader(descriptor, ended.set)

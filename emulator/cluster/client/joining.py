@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 OTHERS: Final = ("supervisor", "controlplane")
 # A node answers in milliseconds, but it may wait 10 s for a pod that is just being started.
 RESPONSE_TIMEOUT_S: Final = 15.0
-# Then it may be one of 'podwire hang', which says so.
+# Then it may be stopped by 'podwire hang', which the status shows.
 DIAGNOSE_AFTER_S: Final = 1.5
 NAMESPACES: Final = 2
 # Connections at a time: shells allow 1,024 open files.
@@ -48,7 +48,7 @@ class Connection:
         return self._socket.fileno()
 
     def close(self) -> None:
-        """Tell the node that the program has ended."""
+        """Notify the node that the program has exited."""
         self._socket.close()
 
     def read(self) -> tuple[dict[str, Any] | None, list[int]]:
@@ -65,7 +65,7 @@ class Connection:
 def join(cluster: str, target: str, namespace: str) -> tuple[Connection, Joined]:
     """Join the network of a node, or else of a pod.
 
-    Raises UsageError if there is neither, PodwireError if its node refuses.
+    Raises UsageError if there is neither, PodwireError if its node rejects the request.
     """
     is_node = [path for path in _nodes(cluster) if path.name == f"{target}{CONTROL_SUFFIX}"]
     response = _request(cluster, is_node, "") if is_node else join_pod(cluster, target, namespace)
@@ -79,7 +79,7 @@ def join_pod(
 ) -> tuple[Connection, Joined] | None:
     """Join the network of a pod; None if no node has it.
 
-    If the program ``owns`` the pod, its node deletes the pod when the connection ends.
+    If the program ``owns`` the pod, its node deletes the pod when the connection closes.
     """
     paths = _nodes(cluster)
     for start in range(0, len(paths), MAX_REQUESTS):
@@ -99,7 +99,7 @@ def _nodes(cluster: str) -> list[Path]:
         names = []
     nodes = [folder / name for name in names if name.removesuffix(CONTROL_SUFFIX) not in OTHERS]
     if not nodes:
-        _status(cluster)  # it says why
+        _status(cluster)  # raises with the reason
         raise UsageError(f"cluster {cluster!r} has no nodes")
     return sorted(nodes)
 
@@ -129,7 +129,7 @@ def _fault(cluster: str, nodes: Collection[str]) -> str:
 def _request(
     cluster: str, paths: list[Path], pod: str, *, owns: bool = False
 ) -> tuple[Connection, Joined] | None:
-    """Ask all at once; the first that has the pod answers."""
+    """Query all concurrently; the first node that has the pod responds."""
     asked: dict[int, Connection] = {}
     poll = select.poll()
     silent = []

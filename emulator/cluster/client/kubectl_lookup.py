@@ -33,7 +33,7 @@ def find_kubectl(skip: Collection[str] = ()) -> str | None:
 
 
 def advice() -> str | None:
-    """Return what to tell a user who cannot simply type ``kubectl``; None if that works."""
+    """Return a hint for a user who cannot simply type ``kubectl``; None if that works."""
     found = find_kubectl()
     if found is None:
         return (

@@ -1,4 +1,4 @@
-"""What Podwire needs of a machine: each thing is tried, and a refusal comes with its remedy."""
+"""Checks Podwire's requirements by trying each on the host, and suggests a fix for failures."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ PORTS: Final = (
 
 
 class Finding(NamedTuple):
-    """One thing: ``text`` says what was found, or what is wrong and what to do."""
+    """The result of one check: ``text`` is the finding, or the problem and its fix."""
 
     what: str
     is_there: bool
@@ -192,7 +192,7 @@ def _bind(host: str, kind: int, port: int) -> OSError | None:
 
 
 def _existing_home() -> str:
-    """The folder of the clusters, or the nearest above it that exists."""
+    """The directory of the clusters, or the nearest above it that exists."""
     folder = home()
     while not folder.exists():
         folder = folder.parent

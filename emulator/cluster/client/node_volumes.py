@@ -1,4 +1,4 @@
-"""The persistent volumes of a node that is removed: their files stay, and the user is told."""
+"""Keeps the files of a removed node's persistent volumes, and reports them to the user."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Pods as kubectl names them: ``pod/web-1``, or ``deploy/web`` for one of a workload's."""
+"""Resolves kubectl's pod references: ``pod/web-1``, or ``deploy/web`` for a workload's pod."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The objects behind a program that runs outside of the cluster: a pod, and its Service."""
+"""The pod and Service that represent a host program in the cluster."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def program_pod(name: str, namespace: str, labels: Mapping[str, str], node: str)
     """A pod for a program that runs outside; ``node`` may be empty."""
     spec: Object = {
         "containers": [{"name": "program", "image": IMAGE}],
-        # It ends at once when it is deleted.
+        # It terminates immediately when it is deleted.
         "terminationGracePeriodSeconds": 0,
     }
     if node:

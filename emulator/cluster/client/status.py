@@ -74,7 +74,7 @@ def running_clusters() -> list[str]:
 
 
 async def fetch_status(name: str) -> ClusterStatus:
-    """The supervisor's status, or one of the same form put together from the roles' answers."""
+    """The supervisor's status, or an equivalent one built from the components' responses."""
     directory = directory_of(name)
     cluster = ClusterDirectory(name)
     path = cluster.supervisor_socket
@@ -118,7 +118,7 @@ def _silent_supervisor(cluster: ClusterDirectory) -> str:
 
 
 def supervisor_of(status: ClusterStatus) -> SupervisorClient:
-    """A connection to the supervisor; raises UsageError for roles that were started one by one."""
+    """Connect to the supervisor; raises UsageError if the components were started separately."""
     if status["supervisor"] is None:
         raise UsageError(
             "the components of this cluster were started separately: stop, suspend (Ctrl-Z) or "
@@ -143,7 +143,7 @@ async def check_node(node: ComponentStatus, transport: Connector = UNIX_SOCKETS)
     if node.get("fault"):
         raise PodwireError(ProcessFault(node["fault"], name).with_remedy())
     if not node["ready"]:
-        return  # it may answer all the same, or tells why not
+        return  # it may still respond, or report why not
     try:
         async with (
             asyncio.timeout(HANGING_AFTER_S),
@@ -182,7 +182,7 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
 
 
 async def _status_of_components(name: str, directory: Path, sockets: Path) -> ClusterStatus:
-    """Query every control socket; a role whose socket does not answer has died."""
+    """Query every control socket; a component whose socket does not answer has died."""
     paths = _control_sockets(sockets)
     allow_connections(len(paths))
     responses = dict(zip(paths, await asyncio.gather(*map(_request, paths)), strict=True))
@@ -254,7 +254,7 @@ def _control_sockets(folder: Path) -> list[Path]:
 
 
 async def _request(path: Path) -> dict[str, Any] | None:
-    """A role's own status, or None if it does not answer."""
+    """A component's own status, or None if it does not answer."""
     try:
         async with asyncio.timeout(RESPONSE_TIMEOUT_S), ServerClient(path) as client:
             return dict(await client.status())

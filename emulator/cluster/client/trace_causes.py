@@ -70,7 +70,7 @@ def missing_route(
 ) -> str:
     """The route to one of the probe's addresses that a node on its way lacks, or "".
 
-    ``routes`` has for each node what its control method ``routes_to`` says, ``owners`` the node
+    ``routes`` has for each node what its control method ``routes_to`` returns, ``owners`` the node
     that has an address, itself or in a pod.
     """
     for address, owner in owners.items():
@@ -84,7 +84,7 @@ def missing_route(
 
 
 def refusing(steps: Iterable[Mapping[str, Any]], pods: Mapping[str, str]) -> str:
-    """Who refused the connection, as nothing listens there, or "".
+    """The endpoint that refused the connection because nothing listens there, or "".
 
     ``pods`` has their names by those of their network namespaces.
     """

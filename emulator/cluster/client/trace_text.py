@@ -35,9 +35,9 @@ _RULE: Final = re.compile(
     r"(?P<place>\S+ \S+) rule (?P<number>\d+)(?: \((?P<note>.*?)\))?: (?:-A \S+ ?)?(?P<spec>.*)"
 )
 _COMMENT: Final = re.compile(r'(?:-m comment --)?comment (?:"((?:[^"\\]|\\.)*)"|(\S+)) ?')
-# What a rule of nftables goes on with.
+# The continuation of an nftables rule.
 _FOLLOWER: Final = re.compile(r"(?:jump|goto) ([^\s)]+)")
-# Redundant beside -p.
+# Redundant with -p.
 _IMPLIED: Final = ("-m tcp ", "-m udp ", "-m icmp ")
 _CONNTRACK: Final = "conntrack "
 _SENT: Final = "made here"
@@ -145,7 +145,7 @@ def _without_dead_ends(steps: Sequence[Step]) -> list[Step]:
 
 def _jump(spec: str) -> str:
     """The user-defined chain that is the rule's target, else ""."""
-    # Whoever only starts clusters need not import the packet filter.
+    # Code that only starts clusters need not import the packet filter.
     from podwire.emulator.net.stack.netfilter.registry import STANDARD_VERDICTS, TARGETS
 
     if "-j" not in spec and "-g" not in spec:

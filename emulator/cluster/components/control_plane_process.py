@@ -94,7 +94,7 @@ def _topology_events(cluster: str) -> AsyncGenerator[Event]:
 
 
 def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeConfig:
-    """The access to the API server of a role that is the user ``user``."""
+    """The access to the API server of a component that is the user ``user``."""
     ca_pem = credentials.ca.read_text()
     return KubeConfig(plan.server, ca_pem=ca_pem, token=credentials.token(user))
 
@@ -108,7 +108,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
     tokens = {user.token: UserInfo(user.name, user.groups) for user in credentials.users.values()}
     if plan.spec.rbac:
         # A node that runs alone, without the cluster file, does not know of RBAC: all its programs
-        # are this user.  Other nodes have tokens of their own.
+        # are this user.  Other nodes have separate tokens.
         tokens[credentials.token(NODE)] = UserInfo(NODE, (MASTERS,))
     front = credentials.front_proxy
     apiserver = ApiServerConfig(

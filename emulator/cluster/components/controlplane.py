@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class ControlPlaneConfig:
-    """Configuration of the API server, the other roles' API access, and the pod network's part."""
+    """Configuration of the API server, the other components' API access, and the pod network."""
 
     apiserver: ApiServerConfig
     controllers: KubeConfig

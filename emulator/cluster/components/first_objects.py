@@ -1,7 +1,7 @@
-"""What controllers make in every new cluster as soon as they run, for the API server to begin with.
+"""Seeds the API server with the objects that controllers create in every new cluster.
 
-One write of all these takes as long as each of theirs.  The controllers see that nothing is
-missing, and care for the objects from then on.
+Writing all of them in one batch takes as long as writing one.  The controllers find nothing
+missing, and manage the objects from then on.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ NODE_NICENESS: Final = 10
 
 
 def components_of(plan: ClusterPlan, credentials: Credentials) -> dict[str, Component]:
-    """The roles of a plan's nodes."""
+    """The components of a plan's nodes."""
     niceness = nodes_niceness(len(plan.nodes), os.cpu_count() or 1)
     configs = node_configs(plan, credentials)
     expect(configs[0].nodes)
@@ -58,13 +58,13 @@ def node_configs(plan: ClusterPlan, credentials: Credentials) -> list[NodeConfig
 
 
 def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Component:
-    """The role of a machine that is not in the plan; for ``fields`` see ``zygote_fields``."""
+    """The component of a machine that is not in the plan; for ``fields`` see ``zygote_fields``."""
     node = _added(plan, fields)
     return _later(replace(plan, nodes=(*plan.nodes, node)), node, joins_later=True)
 
 
 def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str) -> Component:
-    """The role of a node when some have joined or left; see ``membership.changes``.
+    """The component of a node when some have joined or left; see ``membership.changes``.
 
     New nodes can have the real addresses of those that have left: it must not confuse them.
     """
@@ -93,7 +93,7 @@ def _added(plan: ClusterPlan, fields: Mapping[str, Any]) -> NodePlan:
 
 
 def _later(plan: ClusterPlan, node: NodePlan, *, joins_later: bool) -> Component:
-    """The role of a node that starts when others run already."""
+    """The component of a node that starts when others run already."""
     config = node_config(plan, node, Credentials.read(plan.pki), nodes_of(plan))
     return functools.partial(_run_node, replace(config, joins_later=joins_later), 0)
 

@@ -58,7 +58,7 @@ UNRELATED: Final = (
 def warm_up(plan: ClusterPlan, profile_file: ProfileFile | None) -> dict[str, Component]:
     """Import and compute in the parent process what all nodes need, so that they share its memory.
 
-    Returns the role of each node, by its name.
+    Returns the component of each node, by its name.
     """
     is_large = is_large_cluster(len(plan.nodes), os.cpu_count() or 1)
     if plan.is_disposable and not is_large:
@@ -104,7 +104,7 @@ def _optimize_memory(
 
 
 def configure(plan: ClusterPlan) -> dict[str, Component]:
-    """Return the nodes' roles in a process that has already loaded their code."""
+    """Return the nodes' components in a process that has already loaded their code."""
     credentials = Credentials.read(plan.pki)
     _share_contexts(plan, credentials)
     return components_of(plan, credentials)

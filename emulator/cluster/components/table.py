@@ -1,10 +1,10 @@
-"""The roles of a cluster as the zygote forks them, and what it imports before each.
+"""The components that the zygote forks, and the imports that precede each.
 
-Imports take most of a start.  Only what the control plane and nodes have in common is imported
-before both: then one processor runs the control plane while another imports the code of nodes.
+Imports dominate startup.  Only code shared by the control plane and the nodes is imported before
+both; one CPU then runs the control plane while another imports the nodes' code.
 
-A process that starts many clusters imports all of it once, and says so by ``have_ready``.  What is
-left for each of them is what has its addresses and credentials.
+A process that starts many clusters imports everything once and calls ``have_ready``.  Only the
+work that depends on addresses and credentials remains for each cluster.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ _ready: Final[set[str]] = set()
 
 
 def have_ready(network: str) -> None:
-    """Say that this process has done all that clusters with a pod network have in common."""
+    """Record that this process has done all that clusters with a pod network have in common."""
     _ready.add(network)
 
 
 class ComponentTable:
-    """What each role of a plan runs."""
+    """What each component of a plan runs."""
 
     def __init__(self, plan: ClusterPlan, listener: socket.socket | None = None) -> None:
         """``listener`` is the API server's, if it listens already."""
@@ -93,7 +93,7 @@ class ComponentTable:
         self._nodes = configure(self._plan)
 
     def run_child(self, child: Child) -> int:
-        """Run the role of a forked child process; returns its exit code."""
+        """Run the component of a forked child process; returns its exit code."""
         if self._listener is not None and child.component != "controlplane":
             self._listener.close()
         component = self._component(child)

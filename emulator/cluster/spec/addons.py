@@ -1,4 +1,4 @@
-"""Reads ``addons``: what a cluster has in addition to Kubernetes itself."""
+"""Reads ``addons``: the optional components of a cluster."""
 
 from __future__ import annotations
 

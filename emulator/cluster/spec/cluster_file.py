@@ -53,7 +53,7 @@ DEFAULT_NODE_COUNT: Final = 3
 # is most likely a typing error.
 MAX_NODES: Final = 1000
 # Up to so many nodes, control traffic is emulated by default.  It takes a tenth of a second of
-# processor time a node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
+# CPU time per node, so that a cluster of 5 starts 0.2 s later, and one of 100 would 4 s.
 MAX_EMULATED_CONTROL: Final = 5
 CONTROL_TRAFFIC: Final = ("auto", "emulated", "host")
 # Whose behaviour and output people know from courses: CoreOS in 2017, kubeadm in 2018.
@@ -89,7 +89,7 @@ class NodeSpec:
     taints: tuple[dict[str, str], ...] = ()
     is_schedulable: bool = True
     has_kubelet: bool = True
-    # Ports of this machine that lead to it.
+    # Ports of the host that lead to it.
     published: tuple[PublishedPort, ...] = ()
     # What is on its disk when it first boots: texts by name, in its user's home, and images.
     files: dict[str, str] = field(default_factory=dict)
@@ -122,7 +122,7 @@ class ClusterSpec:
     etcd_access: EtcdAccess = NO_ACCESS
     # Requests to the API server and etcd and BGP sessions take the emulated network.
     emulates_control: bool = True
-    # Other users of this machine can use servers without credentials, such as etcd.
+    # Other users of the host can use servers without credentials, such as etcd.
     is_open: bool = False
     # Cluster DNS is installed; names outside the cluster are resolved by the host.
     dns: bool = True
@@ -131,14 +131,14 @@ class ClusterSpec:
     # What Kubernetes calls its nodes, one of NODE_NAMES.
     node_names: str = "hostname"
     timings: Timings = DEFAULT_TIMINGS
-    # The API server judges requests by roles and bindings.
+    # The API server authorizes requests with RBAC.
     rbac: bool = False
     # What Services of type LoadBalancer get their addresses from.
     balancer_pool: Prefix | None = None
     # Where images come from that are not built in: "local" for loaded ones, "registry" for
     # these and what registries have, "kind" for those of ``podwire kind load``, "" for none.
     image_source: str = ""
-    # Folders of this machine below which real containers may mount a hostPath.
+    # Directories of the host below which real containers may mount a hostPath.
     host_paths: tuple[str, ...] = ()
     # What kube-proxy programs on nodes.
     proxy_mode: Mode = "iptables"

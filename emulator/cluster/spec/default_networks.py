@@ -1,4 +1,4 @@
-"""The networks of nodes and pods where the cluster file names none: they fit its nodes."""
+"""Default node and pod networks, sized to fit the cluster's nodes."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ FIRST_NODE_OFFSET: Final = 201
 LARGE_NODE_NETWORK: Final = "172.17.0.0/21"
 # Up to so many nodes, pods have their network's usual range whether it suffices or not.
 USUAL_NODES: Final = 255
-# The ranges that are tried for more; the usual ones cannot grow, for Services' is beside them.
+# The ranges that are tried for more; the usual ones cannot grow, as the Service range is next.
 LARGE_POD_CIDRS: Final = ("10.128.0.0/15", "10.128.0.0/14", "10.128.0.0/13", "10.128.0.0/12")
 
 
 def default_node_network(nodes: object) -> str:
-    """The network for ``nodes`` of a cluster file; a list may have addresses of its own."""
+    """The network for ``nodes`` of a cluster file; a list may specify addresses."""
     room = Prefix.parse(DEFAULT_NODE_NETWORK).size - 1 - FIRST_NODE_OFFSET
     return LARGE_NODE_NETWORK if isinstance(nodes, int) and nodes > room else DEFAULT_NODE_NETWORK
 
@@ -31,7 +31,7 @@ def default_node_network(nodes: object) -> str:
 def with_default_pod_cidr(kind: type[Network], fields: Fields, nodes: object) -> Network:
     """Read a network with the first range that has room for ``nodes`` of a cluster file.
 
-    If there is none it has the usual one, of which the check of the whole file says so.
+    If there is none it is the default, which validation of the whole file rejects.
     """
     usual = kind.read(fields, Prefix.parse(kind.default_pod_cidr))
     count = len(nodes) if isinstance(nodes, list) else nodes

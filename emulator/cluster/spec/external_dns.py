@@ -1,4 +1,4 @@
-"""Who resolves names outside the cluster."""
+"""Selects the name servers for names outside the cluster."""
 
 from __future__ import annotations
 

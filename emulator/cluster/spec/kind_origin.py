@@ -41,7 +41,7 @@ def looks_generated(name: str, request: Request) -> bool:
 
 
 def takeover_notice(name: str, stored: Request, wanted: Request, *, is_renamed: bool) -> str:
-    """What to tell the user if ``podwire up`` takes a cluster from ``podwire kind``; else ""."""
+    """The notice for the user if ``podwire up`` takes a cluster from ``podwire kind``; else ""."""
     if not is_from_kind(name, stored) or (not is_renamed and is_from_kind(name, wanted)):
         return ""
     if not is_renamed:

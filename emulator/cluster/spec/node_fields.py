@@ -1,4 +1,4 @@
-"""Reads the fields of a node that need checks of their own, and writes a node's entry."""
+"""Reads the node fields that need special validation, and writes a node's entry."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def read_images(fields: Fields) -> tuple[str, ...]:
 
 
 def read_host_paths(fields: Fields) -> tuple[str, ...]:
-    """The folders of this machine that real containers may mount."""
+    """The directories of the host that real containers may mount."""
     found, where = fields.get("hostPaths", []), fields.path("hostPaths")
     fields.declare("hostPaths", type="array", items={"type": "string", "pattern": "/.*"})
     if not isinstance(found, list) or not all(isinstance(each, str) for each in found):

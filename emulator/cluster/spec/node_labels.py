@@ -15,7 +15,7 @@ TAINT_EFFECTS: Final = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 
 def read_labels(value: object, where: str) -> dict[str, str]:
-    """The labels of a node; raises UsageError for the first that Kubernetes would refuse."""
+    """The labels of a node; raises UsageError for the first that Kubernetes would reject."""
     if not isinstance(value, dict):
         raise UsageError(
             f"{where}: expected a mapping of strings to strings, found {type_name(value)}"
@@ -25,7 +25,7 @@ def read_labels(value: object, where: str) -> dict[str, str]:
         at = f"{where}.{key}"
         name = _text(key, at)
         _check(qualified_name(name), f"{at}: {name!r} is not a valid label key")
-        # People write ``node-role.kubernetes.io/master:`` without a value and mean "".
+        # People write ``node-component.kubernetes.io/master:`` without a value and mean "".
         text = "" if content is None else _text(content, at)
         _check(label_value(text), f"{at}: {text!r} is not a valid label value")
         labels[name] = text
@@ -33,7 +33,7 @@ def read_labels(value: object, where: str) -> dict[str, str]:
 
 
 def read_taints(listed: object, where: str) -> tuple[dict[str, str], ...]:
-    """The taints of a node; raises UsageError for the first that Kubernetes would refuse."""
+    """The taints of a node; raises UsageError for the first that Kubernetes would reject."""
     if not isinstance(listed, list):
         raise UsageError(f"{where}: expected a list, found {type_name(listed)}")
     taints: dict[tuple[str, str], dict[str, str]] = {}

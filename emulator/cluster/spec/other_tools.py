@@ -96,7 +96,7 @@ class _K3d(_Translation):
         self._of_role: dict[str, list[Object]] = {"server": [], "agent": []}
         for role, default in (("server", 1), ("agent", 0)):
             count = document.get(f"{role}s", default)
-            # One more than the limit is enough for the file to be refused.
+            # One more than the limit is enough for the file to be rejected.
             for number in range(min(count, MAX_NODES + 1) if isinstance(count, int) else default):
                 node: Object = {"name": f"k3d-{name}-{role}-{number}"}
                 if role == "server":

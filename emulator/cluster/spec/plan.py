@@ -1,8 +1,8 @@
-"""Plans the real addresses, ports and files that a cluster uses on this host.
+"""Plans the real addresses, ports and files that a cluster uses on the host.
 
-On Linux all of 127.0.0.0/8 is local, so a cluster takes one 127.X.0.0/16, its "block", and every
-process can use the port of the real program.  On other systems only 127.0.0.1 is local; there, a
-cluster takes a range of ports instead.
+On Linux all of 127.0.0.0/8 is local, so a cluster takes one 127.X.0.0/16, its loopback range, and
+every process can use the port of the real program.  On other systems only 127.0.0.1 is local;
+there, a cluster takes a range of ports instead.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 ETCD_PORT: Final = 2379
 API_PORT: Final = 6443
 KUBELET_PORT: Final = 10250
-# The design's one port for everything that is not an encapsulation of its own.
+# The design's one port for everything that has no dedicated encapsulation.
 CARRIER_PORT: Final = 8473
 
 # 127.0-31 stay free for other programs (systemd-resolved uses 127.0.0.53, Debian 127.0.1.1).
@@ -41,8 +41,8 @@ SHARED_PORTS_PER_CLUSTER: Final = 1024
 SHARED_CLUSTERS: Final = 22
 # Nodes by which a running cluster may grow; the kubelets' certificate names their addresses.
 MAX_ADDED: Final = 64
-# A cluster claims its block by binding this UDP port of the block's first address.  Where all share
-# 127.0.0.1, it binds the last port of its range, which no process uses.
+# A cluster claims its loopback range by binding this UDP port of the range's first
+# address.  Where all share 127.0.0.1, it binds the last port of its range, which no process uses.
 CLAIM_PORT: Final = 8470
 
 
@@ -73,8 +73,8 @@ class ClusterPlan:
 
     spec: ClusterSpec
     directory: Path
-    # The folder of the control sockets: ``run/`` of the directory, or another if that path is too
-    # long (``sockets.py``).
+    # The directory of the control sockets: ``run/`` of the directory, or another if that path is
+    # too long (``sockets.py``).
     sockets: Path
     loopback_range: int
     etcd_endpoints: tuple[str, ...]
@@ -84,7 +84,7 @@ class ClusterPlan:
     api_port: int
     # The processes of ``spec.machines``: nodes and clients.
     nodes: tuple[NodePlan, ...]
-    # Its processes are killed at its end, and nobody wants its files.
+    # Its processes are killed when it stops, and its files are discarded.
     is_disposable: bool = False
 
     @functools.cached_property
@@ -111,7 +111,7 @@ class ClusterPlan:
         return self.directory / "pki"
 
     def socket(self, component: str) -> Path:
-        """The control socket of a role."""
+        """The control socket of a component."""
         return self.sockets / f"{component}{CONTROL_SUFFIX}"
 
     @property
@@ -124,7 +124,7 @@ class ClusterPlan:
         return self.spec.network.node_status(node.host, self.socket(node.spec.name))
 
     def has_address(self, host: str) -> bool:
-        """True if the address ``host`` is in the cluster's block."""
+        """True if the address ``host`` is in the cluster's loopback range."""
         if loopback_is_routable():
             return host.startswith(f"127.{self.loopback_range}.")
         return host == "127.0.0.1"
@@ -143,7 +143,7 @@ def loopback_is_routable() -> bool:
 
 
 def preferred_range(name: str) -> int:
-    """The number X of the block 127.X.0.0/16 that a cluster of this name tries first."""
+    """The number X of the loopback range 127.X.0.0/16 that a cluster of this name tries first."""
     return FIRST_RANGE + zlib.crc32(name.encode()) % (LAST_RANGE - FIRST_RANGE + 1)
 
 
@@ -154,14 +154,14 @@ def _shared_ports(loopback_range: int) -> range:
 
 
 def claim_address(loopback_range: int) -> tuple[str, int]:
-    """The UDP address that a cluster binds to claim a block."""
+    """The UDP address that a cluster binds to claim a loopback range."""
     if loopback_is_routable():
         return f"127.{loopback_range}.0.1", CLAIM_PORT
     return "127.0.0.1", _shared_ports(loopback_range).stop
 
 
 def describe_range(loopback_range: int) -> str:
-    """The addresses of a block, for messages."""
+    """The addresses of a loopback range, for messages."""
     if loopback_is_routable():
         return f"127.{loopback_range}.0.0/16"
     ports = _shared_ports(loopback_range)
@@ -169,7 +169,7 @@ def describe_range(loopback_range: int) -> str:
 
 
 def _node_offset(index: int) -> int:
-    """A node's address in the block: 254 in each /24, so that none ends in .0 or .255."""
+    """A node's address in the loopback range: 254 in each /24, so that none ends in .0 or .255."""
     return (1 + index // 254 << 8) + 1 + index % 254
 
 
@@ -204,7 +204,7 @@ def make_plan(
 ) -> ClusterPlan:
     """Return the plan of a cluster in 127.<block>.0.0/16.
 
-    ``sockets`` is the folder of its control sockets (default: ``run/`` of the directory).
+    ``sockets`` is the directory of its control sockets (default: ``run/`` of the directory).
     """
     spread = loopback_is_routable()
     base = parse_ip(f"127.{loopback_range}.0.0")

@@ -1,6 +1,6 @@
-"""What a cluster was asked for: its file and the options that change it.
+"""The request for a cluster: its file and the options that override it.
 
-They are kept in the cluster's directory, so that it can be continued after its end.
+Both are stored in the cluster's directory, so that a stopped cluster can be resumed.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ DEFAULTS: Final = Request()._asdict()
 
 
 class Record(NamedTuple):
-    """A request, and the block of loopback addresses that its cluster had."""
+    """A request, and the loopback range of loopback addresses that its cluster had."""
 
     request: Request
     loopback_range: int

@@ -1,4 +1,4 @@
-"""How soon a cluster notices that a node is silent."""
+"""Timeouts for detecting an unresponsive node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which files in a cluster's directory are Podwire's, and how to remove only those."""
+"""Lists Podwire's files in a cluster's directory, and removes only those."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FOLDERS: Final = ("logs", "nodes", PKI)
 CUTS: Final = "cuts.json"
 # Locked while a process lives that ``podwire up`` forked; they outlive a killed supervisor.
 PROCESSES: Final = "processes.lock"
-# There if nobody wants the files after the cluster's end, however that came.
+# Present if the files are to be discarded when the cluster stops, for any reason.
 DISPOSABLE: Final = "disposable"
 # Everything that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
@@ -54,7 +54,7 @@ def own_entries(directory: Path) -> list[str]:
 
 
 def user_entries(directory: Path) -> list[str]:
-    """The names in a cluster's directory that somebody else created."""
+    """The names in a cluster's directory that Podwire did not create."""
     return [name for name in _entries(directory) if not _is_own(name)]
 
 
@@ -90,7 +90,7 @@ def remove_contents(directory: Path, *, keep_directory: bool = False) -> None:
         path = os.path.join(real, name)
         shutil.rmtree(path, ignore_errors=True)
         try:
-            # Killed containers of real images leave directories that nobody may read.
+            # Killed containers of real images leave directories without read permission.
             remove_all(path)
         except OSError as error:
             errors.append(error)

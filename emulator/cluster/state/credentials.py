@@ -117,7 +117,7 @@ class Credentials:
 
             authority = Authority(directory, now, rng=rng)
             authority.issue("admin", ADMIN, groups=[MASTERS])
-            # With a CA of its own, as users' certificates must not pass for the API server's.
+            # With a separate CA, as users' certificates must not pass for the API server's.
             front = Authority(directory, now, FRONT_PROXY_CA, FRONT_PROXY_CA, rng=rng)
             front.issue(FRONT_PROXY, FRONT_PROXY)
         else:

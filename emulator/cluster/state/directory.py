@@ -1,7 +1,7 @@
 """A cluster's directory: creating, locking and removing it.
 
 The lock file ``.NAME.lock`` beside the directory is held while processes of the cluster run:
-exclusively by ``podwire up``, shared by roles that are started one by one.
+exclusively by ``podwire up``, shared by components that are started one by one.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class ClusterDirectory:
         self.path = cluster_directory(name)
         self._lock: int | None = None
         self._claim: socket.socket | None = None
-        # The folder that ``run`` links to: it must be removed even if the link no longer exists.
+        # The directory that ``run`` links to: it must be removed even if the link no longer exists.
         self._sockets: Path | None = None
 
     def acquire(self, names: Iterable[str] = ROLES) -> None:
@@ -132,13 +132,13 @@ class ClusterDirectory:
             os.close(lock)
 
     def lock_for_processes(self) -> int:
-        """A descriptor that tells others, as long as a process has it, that one is left."""
+        """A descriptor that shows, while any process holds it, that the cluster is still alive."""
         lock = os.open(self.path / PROCESSES, os.O_RDWR | os.O_CREAT, 0o600)
         fcntl.flock(lock, fcntl.LOCK_SH)
         return lock
 
     def make(self, names: Iterable[str] = ROLES) -> None:
-        """Make the locked directory anew, without the files of an earlier cluster."""
+        """Recreate the locked directory, without the files of an earlier cluster."""
         with self._report_unwritable():
             if os.path.lexists(self.path):
                 self._remove_sockets()
@@ -146,7 +146,7 @@ class ClusterDirectory:
             self._make_folders(names)
 
     def reopen(self, names: Iterable[str]) -> None:
-        """Prepare the locked directory for a cluster that goes on with the files in it.
+        """Prepare the locked directory for a cluster that resumes from its files.
 
         Links that were cut are whole again.
         """
@@ -177,7 +177,7 @@ class ClusterDirectory:
             shutil.rmtree(run)
 
     def join(self, names: Iterable[str] = ROLES) -> None:
-        """Lock the directory for a single role; others of the cluster can do the same.
+        """Lock the directory for a single component; others of the cluster can do the same.
 
         ``names`` are the processes known so far.  Raises UsageError if ``podwire up`` has the
         directory, or it has other files.
@@ -203,7 +203,7 @@ class ClusterDirectory:
     def _reject_other_files(self) -> None:
         """Raise UsageError if the directory is not a cluster's, which may be removed.
 
-        With ``PODWIRE_HOME=.``, it may be a project's folder that has the cluster's name.
+        With ``PODWIRE_HOME=.``, it may be a project's directory that has the cluster's name.
         """
         if os.path.exists(self.path) and not os.path.isdir(self.path):
             raise UsageError(
@@ -228,7 +228,7 @@ class ClusterDirectory:
 
     @property
     def sockets(self) -> Path:
-        """The folder of the control sockets; raises UsageError if another user has it now."""
+        """The directory of the control sockets; raises UsageError if another user has it now."""
         return socket_directory(self.path / RUN)
 
     @property
@@ -260,7 +260,7 @@ class ClusterDirectory:
         return home() / f".{self.name}.lock"
 
     def descriptors(self) -> tuple[int, ...]:
-        """The lock and the socket that claims the block: forked roles must close them."""
+        """The lock and the claim of the loopback range; forked children must close them."""
         held = [] if self._lock is None else [self._lock]
         if self._claim is not None:
             held.append(self._claim.fileno())
@@ -292,7 +292,7 @@ class ClusterDirectory:
     def exists(self) -> bool:
         """False if the lock file, credentials or sockets were removed while the cluster runs.
 
-        Verbs cannot find the cluster then, and no role can restart.
+        Subcommands cannot find the cluster then, and no component can restart.
         """
         assert self._sockets is not None, "acquire() or join() first"
         return self._holds_name() and _exists(self.path / PKI) and _exists(self._sockets)
@@ -314,14 +314,14 @@ class ClusterDirectory:
 
     @property
     def kept_logs(self) -> Path:
-        """The folder for the logs of a failed cluster; it may not exist."""
+        """The directory for the logs of a failed cluster; it may not exist."""
         return home() / f".{self.name}.logs"
 
     def keep_logs(self, last: str) -> Path | None:
-        """Move the logs to ``kept_logs``, which ``remove`` does not delete; returns that folder.
+        """Move the logs to ``kept_logs``, which ``remove`` does not delete; returns that directory.
 
-        Returns None if the logs were removed before; the folder then has a log with only the line
-        ``last``.
+        Returns None if the logs were removed before; the directory then has a log with only the
+        line ``last``.
         """
         if not self._holds_name():
             return None
@@ -345,7 +345,7 @@ class ClusterDirectory:
         if self._holds_name():
             with contextlib.suppress(OSError, UsageError):
                 remove_contents(self.path)
-            # Beside a directory that remains, it shows that the next cluster may use that.
+            # Next to a directory that remains, it shows that the next cluster may use that.
             if not os.path.lexists(self.path):
                 with contextlib.suppress(OSError):
                     self._lock_path.unlink()
@@ -359,7 +359,8 @@ class ClusterDirectory:
     def leave(self) -> None:
         """Release lock and block; the directory stays until ``podwire down``.
 
-        The last role removes the folder that ``run`` links to, which is outside the directory.
+        The last component removes the directory that ``run`` links to, which is outside the
+        directory.
         """
         if self._claim is not None:
             self._claim.close()
@@ -375,7 +376,7 @@ class ClusterDirectory:
         self._lock = None
 
     def remove_leftovers(self) -> None:
-        """Remove the files of a dead cluster, unless one of this name has started meanwhile.
+        """Remove the files of a dead cluster, unless one of this name has started since.
 
         Raises UsageError if the directory has other files or cannot be removed.
         """
@@ -397,7 +398,7 @@ class ClusterDirectory:
             )
 
     def _remove_sockets(self) -> None:
-        """Remove the folder that ``run`` links to now, and the one it linked to at the start."""
+        """Remove the directory that ``run`` links to now, and the one it linked to at the start."""
         assert self._lock is not None
         folders = [] if self._sockets is None else [self._sockets]
         if self._holds_name():
@@ -415,7 +416,7 @@ class ClusterDirectory:
         return loopback_range
 
     def share_range(self, loopback_range: int) -> None:
-        """Share a block with other roles of the cluster; raises UsageError if it is not free."""
+        """Share a loopback range with the other components; raises UsageError if it is taken."""
         self._claim = share_range(loopback_range, self.path)
 
 

@@ -1,6 +1,6 @@
 """Writes the kubeconfig with which kubectl reaches the cluster.
 
-Each start writes two, and to import a library for YAML would take longer than all certificates.
+Each start writes two; importing a YAML library would take longer than creating all certificates.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The log file of a role, which is begun anew before it gets too large.
+"""A component's log file, which is rotated before it gets too large.
 
-It is then renamed to ``ROLE.log.1``, in place of the one before.  What the role's process writes to
-stdout and stderr, such as a fatal error of the interpreter, goes to the same file.
+Rotation renames it to ``COMPONENT.log.1``, replacing the previous one.  The process's stdout and
+stderr, including fatal errors of the interpreter, go to the same file.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from pathlib import Path
 
-# Bytes of one file; with the former one, a thousand nodes can fill 4 GiB.  A quiet role needs weeks
-# for it.  containerd's logs have 10 MiB and four former files.
+# Bytes of one file; with the former one, a thousand nodes can fill 4 GiB.  A quiet component needs
+# weeks for it.  containerd's logs have 10 MiB and four former files.
 MAX_LOG_BYTES: Final = 2 * 1024 * 1024
 
 

@@ -1,8 +1,8 @@
-"""Reserves one 127.X.0.0/16 of this host, a "block", for each cluster.
+"""Reserves a loopback range, 127.X.0.0/16, for each cluster.
 
-A cluster claims its block by binding a UDP socket.  So clusters of other users and with another
-``PODWIRE_HOME`` see the claim too, and it ends with the cluster's last process.  Roles that are
-started one by one share the claim of their cluster.
+A cluster claims its range by binding a UDP socket.  The claim is therefore visible to other users
+and other ``PODWIRE_HOME``s, and is released when the cluster's last process exits.  Components that
+are started separately share their cluster's claim.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ from podwire.emulator.cluster.spec.plan import (
 if TYPE_CHECKING:
     from pathlib import Path
 
-# Files in the cluster's directory that are locked by roles that are started one by one: the first
-# while a role claims the block, the second as long as it shares the claim.
+# Files in the cluster's directory that are locked by components that are started one by one: the
+# first while a component claims the loopback range, the second as long as it shares the claim.
 CLAIMING: Final = "block.claiming"
 CLAIMED: Final = "block.claimed"
 # How long the processes of a cluster that was killed may take to end on a busy machine.
@@ -37,10 +37,10 @@ PAUSE_S: Final = 0.02
 
 
 def claim_free_range(name: str, last: int | None = None) -> tuple[int, socket.socket]:
-    """Claim a block for a whole cluster; raises UsageError if none is free.
+    """Claim a loopback range for a whole cluster; raises UsageError if none is free.
 
-    The block that is tried first is the cluster's last one or follows from its name, so that a
-    cluster usually has the same addresses at every start.
+    The loopback range that is tried first is the cluster's last one or follows from its name, so
+    that a cluster usually has the same addresses at every start.
     """
     if last is not None and (claim := _claim_again(last)) is not None:
         return last, claim
@@ -56,7 +56,7 @@ def claim_free_range(name: str, last: int | None = None) -> tuple[int, socket.so
 
 
 def _claim_again(loopback_range: int) -> socket.socket | None:
-    """Claim a cluster's last block, which its own processes keep until the last has ended."""
+    """Claim a cluster's previous range, which its old processes hold until all have exited."""
     deadline = time.monotonic() + ENDING_S
     while (claim := _bind(loopback_range, shared=False)) is None and time.monotonic() < deadline:
         time.sleep(PAUSE_S)
@@ -64,10 +64,10 @@ def _claim_again(loopback_range: int) -> socket.socket | None:
 
 
 def share_range(loopback_range: int, directory: Path) -> socket.socket:
-    """Claim a block, or share the claim with other roles of the cluster in ``directory``.
+    """Claim a loopback range, or share the claim of the cluster in ``directory``.
 
-    Returns a socket that must stay open while this role uses the addresses.  Raises UsageError if
-    another cluster has the block.
+    Returns a socket that must stay open while this component uses the addresses.  Raises UsageError
+    if another cluster has the loopback range.
     """
     claiming = _open(directory / CLAIMING)
     claimed = _open(directory / CLAIMED)
@@ -83,8 +83,8 @@ def share_range(loopback_range: int, directory: Path) -> socket.socket:
                 "another PODWIRE_HOME; choose another name with --cluster, and a separate etcd "
                 "with --etcd-endpoints"
             )
-        # Other roles can bind the address from now on.  The shared lock tells them that the block
-        # is claimed; this process holds it until it ends.
+        # Other components can bind the address from now on.  The shared lock shows that the range
+        # is claimed; this process holds it until it exits.
         claim.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         fcntl.flock(claimed, fcntl.LOCK_SH)
     except BaseException:
@@ -99,7 +99,7 @@ def _check_port() -> None:
     """Raise UsageError if another program has the port of the claims at every address."""
     if not loopback_is_routable():
         return
-    # The block after the last belongs to no cluster.
+    # The loopback range after the last belongs to no cluster.
     claim = _bind(LAST_RANGE + 1, shared=False)
     if claim is not None:
         claim.close()
@@ -126,7 +126,7 @@ def _is_alone(lock: int) -> bool:
 
 
 def _bind(loopback_range: int, *, shared: bool) -> socket.socket | None:
-    """Bind the UDP socket that claims a block, or return None if another cluster has it.
+    """Bind the UDP socket that claims a loopback range, or return None if another cluster has it.
 
     Raises UsageError if loopback addresses cannot be bound.
     """

@@ -1,6 +1,6 @@
-"""What ``podwire up`` does with what an earlier cluster of the name left, and what an end leaves.
+"""Decides whether ``podwire up`` resumes a stored cluster, and which files remain after a stop.
 
-All of this is pure; ``stored.py`` reads and moves the files.
+The module is pure; ``stored.py`` reads and moves the files.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.cluster_file import ClusterSpec
 
 # Fields of ClusterSpec → those of the cluster file.  Credentials for etcd can change, as can the
-# users who are let in, whether there is DNS, whether roles count, and where images come from; the
-# name is that of the directory.
+# users who are let in, whether there is DNS, whether RBAC applies, and where images come from;
+# the name is that of the directory.
 FIELDS: Final = {
     "network": "network",
     "service_cidr": "serviceCIDR",
@@ -59,7 +59,7 @@ MAX_NAME: Final = 40
 
 
 class Traces(NamedTuple):
-    """What the files of nodes tell about a cluster without a record.
+    """What the nodes' files reveal about a cluster without a record.
 
     ``networks`` are the names in CNI's configurations, ``pod_ips`` the addresses that the plugin
     host-local has assigned.
@@ -106,7 +106,7 @@ def differences(stored: ClusterSpec, wanted: ClusterSpec) -> tuple[str, ...]:
 
 
 def _differences_of_traces(stored: Traces, wanted: ClusterSpec) -> tuple[str, ...]:
-    """The same as far as it can be told; a node that never ran left nothing."""
+    """Compare as far as is known; a node that never ran left nothing."""
     found = []
     if stored.networks and wanted.network.name not in stored.networks:
         found.append("network")
@@ -131,7 +131,7 @@ def name_aside(name: str, taken: Iterable[str]) -> str:
 
 
 class End(Enum):
-    """Why a cluster ended."""
+    """Why a cluster stopped."""
 
     DOWN = "podwire down"
     STOP = "podwire stop"
@@ -139,7 +139,7 @@ class End(Enum):
     SIGNAL = "a signal"
     HANGUP = "the end of its terminal"
     LIFETIME = "its lifetime"
-    # Whoever waited for its start has gone.
+    # The caller that waited for its start has exited.
     GIVEN_UP = "a start that was given up"
     FAILURE = "a failure"
 
@@ -151,14 +151,14 @@ class RetentionPolicy(NamedTuple):
     in_foreground: bool
     # It had objects when it started.
     is_resumed: bool = False
-    # It starts empty each time and ends with a process, as that of a demo or of tests.
+    # It starts empty each time and stops with a process, as that of a demo or of tests.
     is_disposable: bool = False
 
     def keeps(self, end: End, *, was_up: bool) -> bool:
         """True if the next start continues the cluster."""
         if end is End.DOWN or (end in (End.LIFETIME, End.SIGNAL) and self.is_disposable):
             return False
-        # Nobody has seen a new cluster that did not come up.
+        # A new cluster that did not come up was never used.
         if not was_up:
             return self.is_resumed
         return not (end is End.SIGNAL and self.in_foreground)

@@ -1,7 +1,7 @@
-"""The folder of a cluster's unix sockets: ``run/`` in its directory, if that path is short enough.
+"""The location of a cluster's unix sockets: ``run/`` in its directory, if that path fits.
 
 The path of a unix socket has at most 107 bytes.  If the directory's path is too long, ``run`` is a
-symbolic link to a private folder in ``$TMPDIR`` or ``/tmp``.  ``podwire status`` shows the real
+symbolic link to a private directory in ``$TMPDIR`` or ``/tmp``.  ``podwire status`` shows the real
 path, which programs such as birdc need.
 """
 
@@ -19,7 +19,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-# The folder's name in a cluster's directory, and the prefix of folders in ``$TMPDIR``.
+# The directory's name in a cluster's directory, and the prefix of directories in ``$TMPDIR``.
 RUN: Final = "run"
 PREFIX: Final = "podwire-"
 # The control socket of a process is called NAME.sock.  Pod networks can have other sockets with
@@ -33,7 +33,7 @@ LONGEST_NAME: Final = 63
 
 
 def create_socket_directory(run: Path, names: Iterable[str]) -> None:
-    """Create the folder ``run``, or the one it links to, for the sockets of these processes.
+    """Create the directory ``run``, or the one it links to, for the sockets of these processes.
 
     It is a link only if necessary: containers that share the cluster's directory do not share
     ``/tmp``.  Raises UsageError if no path is short enough, OSError if ``run`` cannot be created.
@@ -54,7 +54,7 @@ def create_socket_directory(run: Path, names: Iterable[str]) -> None:
 
 
 def socket_directory(run: Path) -> Path:
-    """The folder of the sockets; raises UsageError if it now belongs to another user."""
+    """The directory of the sockets; raises UsageError if it now belongs to another user."""
     try:
         folder = Path(os.readlink(run))
     except OSError:
@@ -68,7 +68,7 @@ def socket_directory(run: Path) -> Path:
 
 
 def remove_socket_directory(folder: Path, owner: int) -> None:
-    """Remove a folder that ``run`` links or linked to, if it is still private to ``owner``."""
+    """Remove a directory that ``run`` links or linked to, if it is still private to ``owner``."""
     if folder.name.startswith(PREFIX) and _is_private(folder, owner):
         import shutil  # as tempfile below
 
@@ -76,7 +76,7 @@ def remove_socket_directory(folder: Path, owner: int) -> None:
 
 
 def _make_again(run: Path) -> None:
-    """Create the folder that ``run`` links to if it was removed, as programs that clean /tmp do."""
+    """Create the directory that ``run`` links to if it was removed, e.g. by a /tmp cleaner."""
     folder = os.readlink(run)
     try:
         os.mkdir(folder, mode=0o700)
@@ -90,11 +90,11 @@ def _make_again(run: Path) -> None:
 
 
 def _link(run: Path) -> None:
-    """Make ``run`` a link to a new private folder, if one can be created.
+    """Make ``run`` a link to a new private directory, if one can be created.
 
-    Nothing changes if ``run`` is a folder with sockets, or another process was faster.
+    Nothing changes if ``run`` is a directory with sockets, or another process was faster.
     """
-    import tempfile  # rarely needed, and it would make the start of every verb slower
+    import tempfile  # rarely needed, and it would make the start of every subcommand slower
 
     for base in dict.fromkeys((os.path.abspath(os.environ.get("TMPDIR") or "/tmp"), "/tmp")):
         # mkdtemp appends eight letters.
@@ -119,7 +119,7 @@ def _fits(folder: Path, name: int) -> bool:
 
 
 def _is_private(folder: Path, owner: int) -> bool:
-    """True if only ``owner`` can enter the folder."""
+    """True if only ``owner`` can enter the directory."""
     try:
         found = folder.lstat()
     except OSError:

@@ -1,4 +1,4 @@
-"""Clusters that are not running, in their directories: what they were, and how they go on."""
+"""Reads stopped clusters from their directories, and prepares them to be resumed."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def write_record(directory: Path, record: Record) -> None:
 
 
 def save_to_disk(directory: Path) -> None:
-    """Have the disk store what a start needs beside the database, which stores itself.
+    """Flush the files that a start needs, except the database, which flushes itself.
 
     Until then a crash of the machine can leave empty files.
     """
@@ -101,13 +101,13 @@ def open_directory(
 ) -> tuple[Start, str]:
     """Prepare the directory, which is locked, for ``wanted``; returns how it starts.
 
-    The text says so to the user, "" for a new cluster.  Raises UsageError.
+    The text is a notice for the user, "" for a new cluster.  Raises UsageError.
     """
     name, path = directory.name, directory.path
     stored: ClusterSpec | Traces | None = None
     before_changes: ClusterSpec | None = None
     if not fresh and not has_state(path) and _has_volumes(path):
-        # Its roles were started one by one, with an external etcd.
+        # Its components were started one by one, with an external etcd.
         raise UsageError(
             f"{path / 'nodes'} contains persistent volume files of an earlier cluster {name!r}, "
             "which 'podwire up' cannot resume; choose another name, or delete them with --fresh"
@@ -133,7 +133,7 @@ def open_directory(
         return start, said
     said = ""
     if start is Start.ASIDE:
-        # Beside the directories are files such as .NAME.lock.
+        # Next to the directories are files such as .NAME.lock.
         aside = name_aside(name, (entry.strip(".").partition(".")[0] for entry in _names(home())))
         directory.move_to(aside)
         said = (
@@ -148,14 +148,14 @@ def open_directory(
 
 
 def with_changed_nodes(directory: Path, request: Request) -> Request:
-    """The request of a cluster that goes on, with the nodes that it had at its end."""
+    """The request of a resumed cluster, with the nodes that it had when it stopped."""
     record = read_record(directory)
     changed = () if record is None else record.request.changed_nodes
     return request._replace(changed_nodes=changed)
 
 
 def _traces(directory: Path) -> Traces:
-    """What the nodes' files tell."""
+    """Read what the nodes' files reveal."""
     nodes = _names(directory / "nodes")
     networks, pod_ips = set(), set()
     for node in nodes:
@@ -171,7 +171,7 @@ def _traces(directory: Path) -> Traces:
 
 
 def _names(folder: Path) -> list[str]:
-    """The names in a folder; none if it cannot be read."""
+    """The names in a directory; none if it cannot be read."""
     with contextlib.suppress(OSError):
         return sorted(os.listdir(folder))
     return []

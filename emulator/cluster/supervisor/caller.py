@@ -1,7 +1,7 @@
-"""Whoever waits for a command, if it is told by a message when the command has done its work.
+"""Notifies a caller that waits for a message, rather than an exit, when a command has finished.
 
-Others learn it from the end of the process.  So ``podwire up --detach`` forks one that lives on,
-and here it need not.
+Other callers wait for the process to exit, so for them ``podwire up --detach`` must fork the
+supervisor.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ class Caller:
         self.is_notified = False
 
     def notify(self, exit_code: int) -> None:
-        """Let it go on; this process goes on, too."""
+        """Release the caller; this process keeps running."""
         self.is_notified = True
-        with contextlib.suppress(OSError):  # it has ended
+        with contextlib.suppress(OSError):  # it has exited
             os.write(self.answers, str(exit_code).encode())
         os.close(self.answers)
 
@@ -30,7 +30,7 @@ _caller: Caller | None = None
 
 
 def expect_message(answers: int) -> None:
-    """Say that the caller of this process waits for a message."""
+    """Record that the caller of this process waits for a message."""
     global _caller
     _caller = Caller(answers)
 

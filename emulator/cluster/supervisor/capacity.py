@@ -1,4 +1,4 @@
-"""Whether this machine has the memory and the processes that a cluster takes."""
+"""Checks that the host's memory and process limits suffice for a cluster."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ PEER_BYTES: Final = 2_500 if has_immortals() else 4_400
 
 
 class Capacity(NamedTuple):
-    """What this process may still take; None where nothing limits it, or nothing says."""
+    """The resources still available to this process; None if unlimited or unknown."""
 
     memory_bytes: int | None
     processes: int | None
 
 
 def shortage(nodes: int, capacity: Capacity, mesh_bytes: int = 0) -> str | None:
-    """One line that says what so many nodes take and what there is; None if they fit."""
+    """Return one line with the required and available resources; None if they fit."""
     needed = SERVERS_BYTES + nodes * (NODE_BYTES + nodes * PEER_BYTES) + mesh_bytes
     lacks = []
     if capacity.memory_bytes is not None and needed > capacity.memory_bytes:
@@ -44,7 +44,7 @@ def shortage(nodes: int, capacity: Capacity, mesh_bytes: int = 0) -> str | None:
 
 
 def find_capacity(root: Path = Path("/")) -> Capacity:
-    """The least of what the machine has free and what control groups and ulimit allow."""
+    """The least of what the machine has free and what cgroups and ulimit allow."""
     memory = [
         int(line.split()[1]) * 1024
         for line in _lines(root / "proc/meminfo")
@@ -63,7 +63,7 @@ def find_capacity(root: Path = Path("/")) -> Capacity:
 
 
 def _control_groups(root: Path) -> Iterator[Path]:
-    """The folders of this process's group of version 2, and of those around it."""
+    """The directories of this process's group of version 2, and of those around it."""
     for line in _lines(root / "proc/self/cgroup"):
         if line.startswith("0::/"):
             own = Path(line.removeprefix("0::/"))
@@ -71,7 +71,7 @@ def _control_groups(root: Path) -> Iterator[Path]:
 
 
 def _numbers(path: Path) -> list[int]:
-    """The number in a file; none if it is not there or says ``max``."""
+    """The number in a file; none if it is missing or contains ``max``."""
     return [int(line) for line in _lines(path) if line.isdigit()]
 
 

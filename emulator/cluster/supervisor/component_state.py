@@ -1,4 +1,4 @@
-"""What the supervisor knows of one process of the cluster."""
+"""The supervisor's state for one process of the cluster."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.faults import ProcessFault
 
-# Backoff of a crashing role: it doubles at each restart, like the kubelet's, which begins at 10 s.
-# It is shorter here since developers wait for it.  Like a container's, the first restart after a
-# long run is at once.
+# Backoff of a crashing component: it doubles at each restart, like the kubelet's, which begins at
+# 10 s. It is shorter here since developers wait for it.  Like a container's, the first restart
+# after a long run is immediate.
 RESTART_FIRST_S: Final = 0.1
 
 
@@ -29,11 +29,11 @@ class ComponentState:
     restarts: int = 0
     error: str = ""
     last_exit: str = ""
-    # How many times in a row it ended as it did last.
+    # How many times in a row it exited in the same way.
     repeated_exits: int = 0
     backoff_s: float = RESTART_FIRST_S
     started_at: float = 0.0
-    # A node of a crowd that has not read the others yet.
+    # A node of a large cluster that has not discovered its peers yet.
     waits_at_barrier: bool = False
     # It was removed from the cluster: its end is expected.
     is_leaving: bool = False

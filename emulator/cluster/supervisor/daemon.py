@@ -54,10 +54,10 @@ if TYPE_CHECKING:
     from podwire.emulator.net.topology import State, Topology
 
 RESTART_MAX_S: Final = 10.0
-# The backoff is reset for a role that ran this long.
+# The backoff is reset for a component that ran this long.
 STABLE_AFTER_S: Final = 10.0
-# If a role crashes this often with the same error while the cluster starts, the start fails at once
-# and not only after the timeout: there is a bug, most likely in a new pod network or image.
+# If a component crashes this often with the same error while the cluster starts, the start fails
+# early and not only after the timeout: there is a bug, most likely in a new pod network or image.
 MAX_SAME_CRASHES: Final = 5
 STOP_GRACE_S: Final = 3.0
 # Requested forks that are not confirmed; the limit keeps the channel's buffers small.
@@ -82,10 +82,10 @@ class Supervisor:
     ) -> None:
         """``channel`` is the one of ``start_zygote``.
 
-        ``on_progress`` is called while the cluster starts: when a role becomes ready, and now and
-        then.  ``lifetime`` is only shown in the status; the caller checks it and calls ``stop``.
-        ``credentials`` returns when the files are there that all roles but etcd need.  ``listener``
-        is the API server's, where clients wait for it to come back.
+        ``on_progress`` is called while the cluster starts: when a component becomes ready, and now
+        and then.  ``lifetime`` is only shown in the status; the caller checks it and calls
+        ``stop``. ``credentials`` returns when the files are there that all components but etcd
+        need. ``listener`` is the API server's, where clients wait for it to come back.
         """
         self._listener = listener
         # The zygote's plan is the first one.
@@ -109,11 +109,11 @@ class Supervisor:
             until=self._until,
             wake=self._changed.set,
         )
-        # Why it ends; the first reason counts, unless the user takes it down meanwhile.
+        # Why it stops; the first reason counts, unless the user takes it down later.
         self.end: End | None = None
         self._failure: str | None = None
         self._crash_loop: str | None = None
-        # What the zygote could not do for any role.
+        # What the zygote could not do for any component.
         self._broken: PodwireError | None = None
         self._restarts: dict[str, asyncio.TimerHandle] = {}
         self._to_fork: deque[ComponentState] = deque()
@@ -126,10 +126,10 @@ class Supervisor:
     async def run(
         self, on_up: Callable[[], None], on_down: Callable[[], None] = lambda: None
     ) -> None:
-        """Start all roles, call ``on_up``, wait for ``stop``, call ``on_down``, and end all roles.
+        """Start all components, call ``on_up``, wait for ``stop``, call ``on_down``, and stop them.
 
-        Raises UsageError with a role's error if the cluster cannot start, PodwireError if it failed
-        later.
+        Raises UsageError with a component's error if the cluster cannot start, PodwireError if it
+        failed later.
         """
         loop = asyncio.get_running_loop()
         self._channel.setblocking(False)
@@ -168,7 +168,7 @@ class Supervisor:
 
     @property
     def was_up(self) -> bool:
-        """True since all roles have been ready at once."""
+        """True since all components have been ready simultaneously."""
         return self._up
 
     def stop(self, end: End = End.SIGNAL) -> None:
@@ -198,7 +198,7 @@ class Supervisor:
         return not self._stopping.is_set()
 
     def spawn(self, state: ComponentState) -> None:
-        """Have the zygote start a role's process."""
+        """Have the zygote start a component's process."""
         self._restarts.pop(state.component, None)
         state.ready = False
         self._to_fork.append(state)
@@ -206,7 +206,7 @@ class Supervisor:
         self._fork_next()
 
     def cancel_restart(self, component: str) -> None:
-        """Leave a role that has ended as it is."""
+        """Leave a component that has exited stopped."""
         if (restart := self._restarts.pop(component, None)) is not None:
             restart.cancel()
 
@@ -364,7 +364,7 @@ class Supervisor:
                 return
 
     async def _poll_orphans(self, states: list[ComponentState]) -> None:
-        """Find out which processes have ended; normally the zygote reports it."""
+        """Detect which processes have exited; normally the zygote reports it."""
         for state in states:
             if state.pid and has_ended(state.pid):
                 state.pid, state.ready = 0, False
@@ -380,7 +380,7 @@ class Supervisor:
         self.stop(End.STOP)
 
     async def _serve_restart(self, call: Call) -> int:
-        """Kill one role with SIGKILL, so that it is restarted; returns its pid."""
+        """Kill one component with SIGKILL, so that it is restarted; returns its pid."""
         state = self._component(call)
         if state.injected is not None and state.fault:
             raise UsageError(state.injected.with_remedy())
@@ -398,7 +398,7 @@ class Supervisor:
         return self.components[name]
 
     async def _serve_fail(self, call: Call) -> None:
-        """Inject a fault into one role's process until it is healed."""
+        """Inject a fault into one component's process until it is healed."""
         state, fault = self._component(call), call.param("fault", str)
         kinds = (CRASH, POWEROFF, HANG, SLOW)
         if fault not in kinds:
@@ -430,7 +430,7 @@ class Supervisor:
         return []
 
     async def _serve_heal(self, call: Call) -> None:
-        """End the fault of one role, as others of ``healing`` too; returns when it is ready again.
+        """Heal one component, alongside the others in ``healing``; returns when it is ready.
 
         While a server that it needs is at fault, it cannot be: then it has only been started.
         """
@@ -447,7 +447,7 @@ class Supervisor:
             self.topology.update()
         else:
             await self.end_processes([state])
-            if state.fault:  # nobody else has healed it meanwhile
+            if state.fault:  # not healed concurrently
                 state.injected, state.backoff_s = None, RESTART_FIRST_S
                 self.spawn(state)
         while not (state.ready or state.fault or self._stopping.is_set()):
@@ -461,7 +461,7 @@ class Supervisor:
         return any(name in self.components and self.components[name].fault for name in needed)
 
     async def until_started(self, state: ComponentState, needed: Collection[str] = ()) -> None:
-        """Wait for a role that was added; raises PodwireError if it only crashes.
+        """Wait for a component that was added; raises PodwireError if it only crashes.
 
         It cannot be ready while one of the ``needed`` servers is at fault.
         """

@@ -1,4 +1,4 @@
-"""Work that is done in a process of its own while this one goes on."""
+"""Runs work concurrently in a forked process."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Helper:
-    """A forked process that does one piece of work and ends."""
+    """A forked process that does one piece of work and exits."""
 
     def __init__(self, work: Callable[[], object]) -> None:
         """Begin; raises PodwireError if no process can be forked."""
@@ -51,7 +51,7 @@ class Helper:
             raise PodwireError(f"a helper process exited unexpectedly ({how})")
 
     async def done(self) -> None:
-        """As ``finish``, while the event loop goes on."""
+        """Like ``finish``, without blocking the event loop."""
         loop = asyncio.get_running_loop()
         ended = asyncio.Event()
         loop.add_reader(self._errors, ended.set)

@@ -123,7 +123,7 @@ class Joining:
             nodes = {n.spec.name: n for n in supervisor.plan.nodes if not n.spec.is_client}
             if name not in nodes:
                 raise UsageError(f"unknown node {name!r} (available: {', '.join(nodes)})")
-            remove_node(supervisor.plan, name)  # it refuses the last one
+            remove_node(supervisor.plan, name)  # raises for the last node
             state = supervisor.components[name]
             state.is_leaving = True
             state.end_slowness()
@@ -136,7 +136,7 @@ class Joining:
             # While the plan still has the node, no new one can take its address and its subnet.
             if warning := await release_node(supervisor.plan, nodes[name]):
                 self._log.warning("%s", warning)
-            supervisor.plan = remove_node(supervisor.plan, name)  # others may have joined meanwhile
+            supervisor.plan = remove_node(supervisor.plan, name)  # others may have joined since
             del supervisor.components[name]
             supervisor.topology.update()
             await forget_node(supervisor.node_sockets(), nodes[name])

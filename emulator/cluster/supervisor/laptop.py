@@ -43,6 +43,6 @@ def plan_laptop(plan: ClusterPlan) -> NodePlan:
 
 
 async def introduce_nodes(plan: ClusterPlan) -> None:
-    """Tell the laptop the names and addresses of the cluster's nodes."""
+    """Send the laptop the names and addresses of the cluster's nodes."""
     async with NodeClient(plan.socket(LAPTOP)) as client:
         await client.know_nodes([node.address for node in plan.nodes])

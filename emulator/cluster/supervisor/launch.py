@@ -57,7 +57,7 @@ AUTHORITY: Final = "podwire.emulator.cluster.state.authority"
 
 
 class Ended(NamedTuple):
-    """How a cluster ended: why, if nobody asked for it, and whether it can be continued."""
+    """How a cluster stopped: the reason, if unrequested, and whether it can be resumed."""
 
     reason: str | None
     is_kept: bool
@@ -155,11 +155,11 @@ def supervise(
     """Run the cluster until a signal, ``podwire down`` or ``stop``, or the end of its ``lifetime``.
 
     All its processes are gone when this returns or raises, and its files, too, unless ``retention``
-    says otherwise.  The logs of a cluster that failed stay in any case; the PodwireError has their
-    path.  ``private_descriptors`` are closed in the forked processes.
-    ``abort_descriptor`` becomes readable when the process that waits for the cluster to come up has
-    given up: the cluster is then stopped, unless it is already up.  ``on_up`` gets the cluster's
-    status; ``on_down`` is called before the first role is stopped.
+    specifies otherwise.  The logs of a cluster that failed stay in any case; the PodwireError has
+    their path.  ``private_descriptors`` are closed in the forked processes. ``abort_descriptor``
+    becomes readable when the process that waits for the cluster to come up has given up: the
+    cluster is then stopped, unless it is already up.  ``on_up`` gets the cluster's status;
+    ``on_down`` is called before the first component is stopped.
     """
     close = (*private_descriptors, *directory.descriptors())
     channel: socket.socket | None = None
@@ -173,7 +173,7 @@ def supervise(
         is_kept = retention.keeps(end, was_up=was_up) and directory.has_files()
 
     def going_down() -> None:
-        # Whoever is suspended would neither end nor report the end of others.
+        # A suspended process would neither exit nor report the exit of others.
         if zygote is not None:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(zygote, signal.SIGCONT)
@@ -192,7 +192,7 @@ def supervise(
         finally:
             os.close(inherited)
         if AUTHORITY not in sys.modules:
-            # In a process of its own, since the supervisor needs no certificate library later.
+            # In a separate process, since the supervisor needs no certificate library later.
             credentials = Helper(functools.partial(write_credentials, plan))
 
         async def until_credentials() -> None:

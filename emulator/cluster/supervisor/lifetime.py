@@ -1,4 +1,4 @@
-"""When a cluster stops by itself: after ``--ttl``, or when the process that started it ends."""
+"""Stops a cluster after ``--ttl``, or when the process that started it exits."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class Lifetime:
         return f"It stops automatically {' or '.join(ends)}." if ends else ""
 
     def status(self) -> dict[str, Any]:
-        """The fields of ``podwire status``: when the cluster ends, or with which process."""
+        """The fields of ``podwire status``: when the cluster stops, or with which process."""
         left_s = None if self._ends_at is None else self._ends_at - self._clock()
         return {
             "ends_at": None if left_s is None else rfc3339(real_clock().time() + left_s),

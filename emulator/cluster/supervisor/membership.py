@@ -73,7 +73,7 @@ async def release_node(plan: ClusterPlan, node: NodePlan) -> str | None:
 
 
 def delete_files(root: Path, volumes: Iterable[str]) -> None:
-    """Delete the files of a node whose process has ended, except those of persistent volumes.
+    """Delete the files of a node whose process has exited, except those of persistent volumes.
 
     ``volumes`` are their absolute paths on the node; provisioned volumes always stay.  A node of
     the same name that is added later finds them.
@@ -95,7 +95,7 @@ def _delete_except(path: Path, kept: set[Path]) -> None:
 
 
 def _store(plan: ClusterPlan) -> None:
-    """Keep the nodes, so that the cluster goes on with them."""
+    """Store the nodes, so that the cluster resumes with them."""
     record = read_record(plan.directory)
     if record is None:
         return
@@ -105,7 +105,7 @@ def _store(plan: ClusterPlan) -> None:
 
 
 def changes(before: ClusterPlan, plan: ClusterPlan) -> dict[str, Any] | None:
-    """What the zygote, which knows the plan of ``before``, must be told of nodes; None: nothing."""
+    """Return the node changes since ``before``, the plan that the zygote knows; None if none."""
     if plan.nodes == before.nodes:
         return None
     known, now = ({node.spec.name: node for node in each.nodes} for each in (before, plan))

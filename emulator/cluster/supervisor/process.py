@@ -1,6 +1,6 @@
-"""Runs one role in this process: event loop, log, signals, exit code.
+"""Runs one component in this process: event loop, log, signals, exit code.
 
-It is used for roles that the zygote forks and for those that a user starts in a terminal.
+It is used for components that the zygote forks and for those that a user starts in a terminal.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     Component = Callable[[RoleEnv], Coroutine[Any, Any, None]]
 
-# Errors of files that another try does not mend: no room, or no permission.
+# File errors that a retry does not fix: no space, or no permission.
 _LASTING: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EACCES})
 # An HTTP parser quotes invalid input in its error; the log has only the beginning.
 MAX_HTTP_ERROR_CHARS: Final = 120
@@ -37,7 +37,7 @@ MAX_HTTP_ERROR_CHARS: Final = 120
 def set_up_log(name: str, path: Path | None = None) -> logging.Logger:
     """Log to a file of limited size, or to stderr without ``path``, in a format like klog's.
 
-    Returns the role's logger.
+    Returns the component's logger.
     """
     handler = logging.StreamHandler(sys.stderr) if path is None else LogFile(path)
     handler.setFormatter(
@@ -78,12 +78,12 @@ def run_component(
     lifeline: int | None = None,
     log_file: Path | None = None,
 ) -> int:
-    """Run a role until SIGTERM or SIGINT, or until ``lifeline`` closes; returns the exit code.
+    """Run a component until SIGTERM or SIGINT, or until ``lifeline`` closes; returns the exit code.
 
     0: stopped as requested; 2: bad input (UsageError), or a disk that is full or cannot be written;
     1: any other failure.  The error text is
     passed to ``on_failed`` and logged.  ``lifeline`` is a pipe that closes when the parent process
-    ends.  ``log_file`` is where stderr goes already, if that is a file.
+    exits.  ``log_file`` is where stderr goes already, if that is a file.
     """
     log = set_up_log(name, log_file)
     raise_limit()
@@ -102,7 +102,7 @@ def run_component(
 
 
 async def _run_until_stopped(component: Component, env: RoleEnv, lifeline: int | None) -> str:
-    """Run the role; returns the name of the signal or event that ended it."""
+    """Run the component; returns the name of the signal or event that stopped it."""
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(AcceptFailures(env.log))
     task = asyncio.create_task(component(env), name=env.log.name)
@@ -136,11 +136,11 @@ def _first(error: BaseException) -> BaseException:
 
 
 def _lasting_error(error: BaseException) -> str | None:
-    """The text of an error that only the user can mend; None for others."""
+    """The text of an error that only the user can fix; None for others."""
     if isinstance(error, UsageError):
         return str(error)
     if isinstance(error, OSError) and error.errno in _LASTING:
-        # Writes do not say which file it is.
+        # Writes do not report the file name.
         where = f"{error.filename}: " if error.filename else ""
         return f"{where}{error.strerror}"
     return None

@@ -27,7 +27,7 @@ RESPONSE_TIMEOUT_S: Final = 1.0
 
 
 async def begin_fault(kind: str, pid: int, control_socket: Path) -> None:
-    """Let a process fail.  ``control_socket`` is a node's; other roles have none."""
+    """Let a process fail.  ``control_socket`` is a node's; other components have none."""
     if kind == CRASH:
         # A node's kernel resets its connections before it dies.
         await _call(control_socket, NodeClient.crash)
@@ -50,7 +50,7 @@ async def introduce_node(control_sockets: Iterable[Path], node: NodePlan) -> Non
 
 
 async def forget_node(control_sockets: Iterable[Path], node: NodePlan) -> None:
-    """Tell nodes that one was removed, whose real address another one may get."""
+    """Notify nodes that one was removed, whose real address another one may get."""
     await asyncio.gather(
         *(_call(path, lambda peer: peer.forget_node(node.address)) for path in control_sockets)
     )

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 # Between two pauses a process runs for this part of one, but long enough to answer what has
-# arrived meanwhile.
+# arrived in between.
 RUNS_FOR: Final = 0.1
 MIN_RUN_S: Final = 0.02
 

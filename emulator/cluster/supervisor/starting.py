@@ -1,7 +1,7 @@
-"""A cluster's start: which roles begin when, how far it is, and when it has failed.
+"""Cluster startup: the order of components, progress reports and failure detection.
 
-Many nodes start in turns, if their network allows it: each becomes ready without knowing of the
-others, and in the end all read them at once (``agents/node/startup_barrier.py``).
+Large clusters start nodes in batches, if their network allows it: each node becomes ready alone,
+and discovers its peers after the startup barrier (``agents/node/startup_barrier.py``).
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
 # A start fails if it gets no further for so long.
 START_TIMEOUT_S: Final = 120.0
-# How often a start that lasts is reported again, and how long a node gets to say what it lacks.
+# How often a slow start is reported again, and how long a node gets to report what it lacks.
 REPORT_S: Final = 2.0
 RESPONSE_TIMEOUT_S: Final = 1.0
-# Roles that an error names.
+# Components that an error names.
 MAX_NAMED: Final = 5
-# Nodes that start at a time.  More would only wait longer for the processors, and choose the same
+# Nodes that start at a time.  More would only wait longer for the CPUs, and choose the same
 # subnets more often.
 AT_ONCE: Final = 16
 # Nodes that read the others at a time: the more of them connect together, the fewer times each of
@@ -36,7 +36,7 @@ NOTIFY_CONCURRENCY: Final = 64
 
 
 class Step(NamedTuple):
-    """So many nodes of all are ready; ``waiting`` says for people what is not."""
+    """How many nodes are ready; ``waiting`` describes what is not."""
 
     ready: int
     nodes: int
@@ -57,9 +57,9 @@ class Start:
         until: Callable[[Callable[[], bool]], Awaitable[bool]],
         wake: Callable[[], None],
     ) -> None:
-        """``until`` waits for a condition, and looks at it when a role changes or at ``wake``.
+        """``until`` waits for a condition, and looks at it when a component changes or at ``wake``.
 
-        It returns False if the cluster stops meanwhile.
+        It returns False if the cluster stops first.
         """
         self._plan = plan
         self._components = components
@@ -69,13 +69,13 @@ class Start:
         self._limit: asyncio.Timeout | None = None
         self._steps: set[str] = set()
         waits_for_others = any(node.spec.joins_last for node in plan.nodes)
-        # Nodes that are forked now have to be told when all are there.
+        # Nodes that are forked now wait at the startup barrier.
         self.is_at_barrier = (
             len(plan.nodes) > AT_ONCE and plan.spec.network.can_gather and not waits_for_others
         )
 
     async def run(self) -> None:
-        """Return when all roles are ready, or the cluster stops; PodwireError if it stalls."""
+        """Return when all components are ready, or the cluster stops; PodwireError if it stalls."""
         reporting = asyncio.create_task(self._keep_reporting(), name="start.progress")
         try:
             async with asyncio.timeout(START_TIMEOUT_S) as self._limit:
@@ -87,7 +87,7 @@ class Start:
             reporting.cancel()
 
     def got_further(self, step: str) -> None:
-        """Prolong the start, unless it is for a role that only crashes and is ready again."""
+        """Prolong the start, unless it is for a component that only crashes and is ready again."""
         if self._limit is None or self._limit.expired():
             return
         if step not in self._steps:
@@ -96,7 +96,7 @@ class Start:
         self._report()
 
     async def _start_all(self) -> None:
-        # etcd first: all others need it at once, and it is ready in milliseconds.
+        # etcd first: all others need it immediately, and it is ready in milliseconds.
         etcd = [state for name, state in self._components.items() if name == "etcd"]
         for state in etcd:
             self._spawn(state)
@@ -120,8 +120,8 @@ class Start:
         return await self._until(lambda: sum(not state.ready for state in states) <= but)
 
     async def _introduce(self) -> None:
-        """Tell each node that all are there; returns when they have their routes."""
-        # Nodes can connect only when both ends have been told.
+        """Release the startup barrier on each node; returns when they have their routes."""
+        # Nodes can connect only when both ends have been notified.
         connecting = await self._call_all(self._alone(), NodeClient.all_are_there)
         await self._call_all(connecting, NodeClient.until_connected)
 
@@ -159,14 +159,14 @@ class Start:
         return NodeClient(self._plan.socket(component))
 
     def _pending(self) -> list[str]:
-        """The roles that are not ready, servers first."""
+        """The components that are not ready, servers first."""
         return [name for name, state in self._components.items() if not state.ready]
 
     def _alone(self) -> list[str]:
         return [name for name, state in self._components.items() if state.waits_at_barrier]
 
     def _report(self, lacks: Sequence[str] = ()) -> None:
-        """``lacks`` are the daemons that the first late role waits for."""
+        """``lacks`` are the daemons that the first late component waits for."""
         pending, nodes = self._pending(), {node.name for node in self._plan.spec.nodes}
         ready = len(nodes.difference(pending))
         if lacks:
@@ -188,7 +188,7 @@ class Start:
             self._report(lacks if first == self._pending()[:1] else ())
 
     def _stalled(self) -> str:
-        """The roles that are not ready, and the last line in the log of the first of them."""
+        """The components that are not ready, and the last line in the log of the first of them."""
         pending = self._pending() or self._alone()
         lines = ""
         with contextlib.suppress(OSError):

@@ -1,4 +1,4 @@
-"""Detects the end of processes that are not children of this one."""
+"""Detects the exit of processes that are not children of this one."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class WatchedProcess:
                 pass  # an old kernel, a sandbox that forbids it, or a Python without ctypes
 
     def has_ended(self) -> bool:
-        """True if it has ended, also if it is still a zombie (Linux)."""
+        """True if it has exited, even if it is still a zombie (Linux)."""
         if self._descriptor is not None:
             poll = select.poll()
             poll.register(self._descriptor, select.POLLIN)
@@ -59,7 +59,7 @@ class WatchedProcess:
 
 
 def identity(pid: int) -> str:
-    """Tells a process from a later one with the same pid; "" if it has ended or cannot be seen."""
+    """Distinguish a process from a later one with its pid; "" if it exited or is invisible."""
     fields = _status_fields(pid)
     return f"{pid} {fields[19]}" if fields else ""  # the time of its start
 
@@ -79,7 +79,7 @@ def _status_fields(pid: int) -> list[str]:
 
 
 def parent_process() -> WatchedProcess:
-    """The process that started this one; raises UsageError if it has ended already."""
+    """The process that started this one; raises UsageError if it has already exited."""
     pid = os.getppid()
     parent = WatchedProcess(pid)
     # An orphaned process gets init or a "subreaper" as its new parent.  If the parent is still the
@@ -103,7 +103,7 @@ def _is_of_another_session(pid: int) -> bool:
 
 
 def has_ended(pid: int) -> bool:
-    """True if a process that is not our child has ended; see ``WatchedProcess``."""
+    """True if a process that is not our child has exited; see ``WatchedProcess``."""
     process = WatchedProcess(pid)
     try:
         return process.has_ended()

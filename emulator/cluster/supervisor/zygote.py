@@ -1,23 +1,23 @@
-"""The zygote: a process that imports all code and forks the roles of a cluster on request.
+"""The zygote: a process that imports all code and forks a cluster's components on request.
 
-So a role starts in about two milliseconds and shares nearly all memory with the others.  The zygote
+A component thus starts in about 2 ms and shares nearly all memory with the others.  The zygote
 must not have threads, event loops or open connections, so it is a simple blocking loop.  It and the
 supervisor exchange msgpack messages over a pair of SOCK_SEQPACKET sockets:
 
-    supervisor → zygote   {"spawn": role, "log": path}     and "node" for one that was added,
+    supervisor → zygote   {"spawn": name, "log": path}     and "node" for an added node,
                                                            "changes" if nodes have joined or left,
-                                                           "gathers" for one of a crowd
-    zygote → supervisor   {"spawned": role, "pid"}         {"exited": role, "pid", "status"}
+                                                           "gathers" to wait at the startup barrier
+    zygote → supervisor   {"spawned": name, "pid"}         {"exited": name, "pid", "status"}
                           {"broken": error, "usage"}       if no cluster can start
-    child → supervisor    {"ready": role, "pid", "info"}   {"failed": role, "pid", "error"}
+    child → supervisor    {"ready": name, "pid", "info"}   {"failed": name, "pid", "error"}
 
 A fast child's "ready" may overtake the zygote's "spawned"; its "exited" never overtakes either.
 
-Imports take longer than all else in a start.  So they are split into ``preparations``: while etcd
-and the control plane already run, the zygote imports what the next roles need.
+Imports dominate startup, so they are split into ``preparations``: while etcd and the control plane
+already run, the zygote imports what the next components need.
 
-No process outlives the cluster: the zygote ends its children when the supervisor closes its socket,
-and each child ends when its "lifeline" closes, a pipe that only the zygote holds open.
+No process outlives the cluster: the zygote stops its children when the supervisor closes its
+socket, and each child exits when its "lifeline" closes, a pipe that only the zygote holds open.
 """
 
 from __future__ import annotations
@@ -44,22 +44,23 @@ if TYPE_CHECKING:
     # Role, or NODES → what to do once before the first fork of it, if anything, in this order.
     Preparations = Mapping[str, Callable[[], object] | None]
 
-# A message holds a role name and a path or an error line; longer error texts are cut.  The longest
-# ones name a thousand nodes that have joined, with their addresses.
+# A message holds a component name and a path or an error line; longer error texts are cut.  The
+# longest ones name a thousand nodes that have joined, with their addresses.
 MAX_MESSAGE_BYTES: Final = 128 * 1024
 MAX_ERROR_CHARS: Final = 4000
-# The wait status reported for a role that could not be forked: exit status 1, since others may end.
+# The wait status reported for a component that could not be forked: exit status 1, since others may
+# end.
 FORK_FAILED: Final = 1 << 8
-# The exit status of a role that only the user can help.
+# The exit status of a component that only the user can help.
 CANNOT_START: Final = 2
-# Stands for all roles that are not named in ``Preparations``.
+# Matches all components that are not named in ``Preparations``.
 NODES: Final = ""
 # How long children get between SIGTERM and SIGKILL when the supervisor has gone away.
 ORPHAN_GRACE_S: Final = 3.0
 
 
 class Child:
-    """A forked role's name, lifeline, log file and connection to the supervisor."""
+    """A forked component's name, lifeline, log file and connection to the supervisor."""
 
     __slots__ = ("_channel", "changes", "component", "gathers", "lifeline", "log", "node")
 
@@ -95,7 +96,7 @@ class Child:
         self._send({"failed": self.component, "pid": os.getpid(), "error": error[:MAX_ERROR_CHARS]})
 
     def _send(self, message: Mapping[str, Any]) -> None:
-        # If the supervisor has ended, the lifeline ends this process, too.
+        # If the supervisor has exited, the lifeline stops this process, too.
         with contextlib.suppress(OSError):
             self._channel.send(msgpack.packb(message))
 
@@ -115,9 +116,10 @@ def start_zygote(
 ) -> tuple[socket.socket, int]:
     """Fork the zygote; returns the supervisor's end of the channel and the zygote's pid.
 
-    ``run_child`` runs in each forked role and returns its exit status; ``close`` are descriptors
-    that only the supervisor may hold open, such as the directory's lock.  Each of the
-    ``preparations`` begins when the role before it was forked, without waiting for its request.
+    ``run_child`` runs in each forked component and returns its exit status; ``close`` are
+    descriptors that only the supervisor may hold open, such as the directory's lock.  Each of the
+    ``preparations`` begins when the component before it was forked, without waiting for its
+    request.
     """
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     pid = fork()
@@ -139,7 +141,7 @@ def hide_objects() -> None:
     """Exclude existing objects from garbage collection, which would write to shared pages.
 
     They are not collected before: imports leave half a megabyte of garbage, which costs nothing
-    while nobody touches it, and to find it would take 50 ms.
+    while it is untouched, and to find it would take 50 ms.
     """
     gc.freeze()
     clear_type_cache()
@@ -192,7 +194,7 @@ class _Zygote:
             self._channel.send(msgpack.packb(message))
 
     def _prepare(self, last: int) -> None:
-        """Do what is left of the preparations up to this one; tell the supervisor if one fails."""
+        """Run the remaining preparations up to this one; report a failure to the supervisor."""
         for step in self._steps[: last + 1]:
             prepare = self._preparations.pop(step, None)
             if prepare is None:
@@ -226,7 +228,7 @@ class _Zygote:
         try:
             pid = os.fork()
         except OSError as error:
-            # Too many processes or too little memory: only this role fails.
+            # Too many processes or too little memory: only this component fails.
             signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
             self._send({"spawned": component, "pid": 0})
             self._send({"failed": component, "pid": 0, "error": _cannot_fork(error)})

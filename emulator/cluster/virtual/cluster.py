@@ -53,7 +53,7 @@ START_WITHIN_S: Final = 60.0
 
 
 class VirtualCluster:
-    """A cluster in a simulated world; it ends with the world at the latest."""
+    """A cluster in a simulated world; it stops with the world at the latest."""
 
     def __init__(self, world: World, spec: ClusterSpec, directory: Path) -> None:
         """Create the hosts and credentials; raise UsageError for unsupported settings."""

@@ -74,7 +74,7 @@ class Component:
         self.name = name
         self.host = site.world.host(name, *addresses)
         self.is_ready = False
-        # The exception that ended the component, if any.
+        # The exception that stopped the component, if any.
         self.error: BaseException | None = None
         self._site = site
         self._run = run

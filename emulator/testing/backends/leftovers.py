@@ -1,6 +1,6 @@
-"""Removes what clusters of tests left whose processes were all killed at once.
+"""Removes the files of test clusters whose processes were all killed simultaneously.
 
-Otherwise the cluster's own processes do it, whoever of them lives longest.
+Normally the cluster's last surviving process removes them.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ FOLDER: Final = "podwire-virtual-"
 
 
 def create_directory() -> Path:
-    """A folder for a cluster of this process."""
+    """A directory for a cluster of this process."""
     return Path(tempfile.mkdtemp(prefix=f"{FOLDER}{os.getpid()}-"))
 
 

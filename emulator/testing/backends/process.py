@@ -1,4 +1,4 @@
-"""Runs verbs of the command line, in a process of their own."""
+"""Runs ``podwire`` subcommands in a separate process."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _starts = 0
 
 
 def begin_podwire(subcommand: str, *options: str) -> Running | None:
-    """Begin to run a verb in the warm process, for ``complete``.
+    """Begin to run a subcommand in the warm process, for ``complete``.
 
     None if there is none yet: ``run_podwire`` and ``run_podwire_now`` can do it.
     """
@@ -28,7 +28,7 @@ def begin_podwire(subcommand: str, *options: str) -> Running | None:
 
 
 def complete(running: Running) -> str:
-    """The output of a verb; raises as ``run_podwire`` does."""
+    """The output of a subcommand; raises as ``run_podwire`` does."""
     try:
         return _result(*running.wait())
     except BaseException:
@@ -38,7 +38,7 @@ def complete(running: Running) -> str:
 
 
 async def complete_later(running: Running) -> str:
-    """The same while the event loop goes on."""
+    """Do the same without blocking the event loop."""
     try:
         ended = await asyncio.shield(
             waiting := asyncio.ensure_future(asyncio.to_thread(running.wait))
@@ -52,9 +52,9 @@ async def complete_later(running: Running) -> str:
 
 
 async def run_podwire(subcommand: str, *options: str) -> str:
-    """Run a verb of the command line in a process of its own; returns its output.
+    """Run a subcommand in a separate process; returns its output.
 
-    Raises UsageError or PodwireError with what it says when it fails.
+    Raises UsageError or PodwireError with its message when it fails.
     """
     process = await asyncio.create_subprocess_exec(
         *_command(subcommand, options),

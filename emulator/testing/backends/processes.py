@@ -55,7 +55,7 @@ class Processes(Machines):
         # True from a successful ``up`` to the end: the cluster of that name is this one.
         self._is_started = False
         self._starting: Running | None = None
-        # The supervisor, if it ends with this process at the latest.
+        # The supervisor, if it stops with this process at the latest.
         self._supervisor: Running | None = None
 
     async def start(self) -> None:
@@ -115,7 +115,7 @@ class Processes(Machines):
         self.stop_now()
 
     def begin_to_stop(self) -> None:
-        """Tell them to end; ``stop_now`` returns when they have."""
+        """Signal the processes to stop; ``stop_now`` waits for them."""
         if self._supervisor is not None:
             self._supervisor.terminate()
         elif not self._is_foreign():

@@ -66,7 +66,7 @@ class Simulated(Machines):
             await self.stop()
             raise
         self.transport, self._initial = self._cluster.control, self._cluster.status()
-        world.trace.is_kept = False  # nobody reads it from here on
+        world.trace.is_kept = False  # it is not read from here on
 
     async def stop(self) -> None:
         """See ``Machines``."""
@@ -205,7 +205,7 @@ class _ContainerNetwork(AsyncioNetwork):
 
 
 class _ContainerServer:
-    """A listening socket that is closed when its container ends."""
+    """A listening socket that is closed when its container exits."""
 
     def __init__(self, server: Any, container: Container) -> None:
         self.address = server.address

@@ -1,12 +1,12 @@
-"""Runs verbs of the command line in forks of a process that has imported them.
+"""Runs ``podwire`` subcommands in forks of a process that has already imported them.
 
-Imports are most of a cluster's start, and ``WarmProcess`` pays for them once.  The other side is in
+Imports dominate a cluster's startup, and ``WarmProcess`` pays for them once.  The server is in
 ``warm_server.py``.
 
-A request is one message over a pair of SOCK_SEQPACKET sockets, with the descriptors of a socket for
-the answers, and of the command's output and errors.  The answers are the command's pid and, when it
-has ended, its exit code.  The command that starts a cluster lives on as its supervisor: it answers
-0 when the cluster is up, and its exit code follows when nothing is left of the cluster.
+A request is one message over a pair of SOCK_SEQPACKET sockets, with descriptors for a response
+socket and for the command's stdout and stderr.  The responses are the command's pid and then its
+exit code.  A command that starts a cluster becomes its supervisor: it responds with 0 when the
+cluster is up, and its exit code follows when the cluster is completely gone.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from podwire.emulator.base.errors import PodwireError
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-# Larger environments than this go to a process of their own; Linux has a limit of its own.
+# Larger environments than this go to a separate process; Linux also has a limit.
 MAX_REQUEST_BYTES: Final = 128 * 1024
 
 
@@ -49,7 +49,7 @@ class Running:
         self._answers, self._out, self._err = answers, out, err
         self._pid = 0
         self._is_unwanted = False
-        # The next answer is that it has ended.
+        # The next response reports its exit.
         self._is_done = False
 
     def _number(self) -> int:
@@ -70,7 +70,7 @@ class Running:
                 os.kill(self._pid, signal.SIGTERM)
 
     def wait(self) -> Ended:
-        """Wait until it ends, or has done its work."""
+        """Wait until it exits, or has done its work."""
         with self._out, self._err:
             self._pid = self._number()
             if self._is_unwanted:
@@ -84,7 +84,7 @@ class Running:
             return Ended(code, self._out.read(), self._err.read())
 
     def has_ended(self, within_s: float) -> bool:
-        """Whether a command that did its work has ended; waits for that.  Asked once."""
+        """Wait for a command that did its work to exit; return whether it did.  Call once."""
         with self._answers:
             self._answers.settimeout(within_s)
             try:
@@ -93,12 +93,12 @@ class Running:
                 return False
 
     def leave(self) -> None:
-        """Have it go on without anybody who waits for it."""
+        """Detach the command, which keeps running."""
         self._answers.close()
 
 
 class WarmProcess:
-    """The process; it ends with this one."""
+    """The process; it exits with this one."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.owner = os.getpid()

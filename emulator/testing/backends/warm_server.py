@@ -39,7 +39,7 @@ from podwire.emulator.testing.backends.warm import MAX_REQUEST_BYTES
 DNS_PLUGINS: Final = ("cache", "forward", "kubernetes", "loadbalance")
 # The command line, which is no part of this room: it is run as by ``python -m podwire``.
 PROGRAM: Final = "podwire.command"
-# Beside the code of the control plane and of nodes.
+# In addition to the code of the control plane and of nodes.
 MODULES: Final = (
     PROGRAM,
     "podwire.emulator.cli.lifecycle.down",
@@ -63,11 +63,11 @@ class _Server:
     def __init__(self, requests: socket.socket, owner: int) -> None:
         self._requests = requests
         self._owner = calls.pidfd_open(owner)
-        # The descriptor of a running command → its pid, and where its end is told.
+        # The descriptor of a running command → its pid, and where its exit is reported.
         self._commands: dict[int, tuple[int, int]] = {}
 
     def serve(self) -> None:
-        """Run commands until the owner ends."""
+        """Run commands until the owner exits."""
         while True:
             watched = [self._requests.fileno(), self._owner, *self._commands]
             readable, _, _ = select.select(watched, [], [])
@@ -101,7 +101,7 @@ class _Server:
         pid, answers = self._commands.pop(command)
         os.close(command)
         _, status = os.waitpid(pid, 0)
-        with contextlib.suppress(OSError):  # nobody waits for it, as it has told its success
+        with contextlib.suppress(OSError):  # no caller waits after a reported success
             os.write(answers, str(os.waitstatus_to_exitcode(status)).encode())
         os.close(answers)
 

@@ -56,7 +56,7 @@ async def _lifespan(app: AsgiApp) -> AsyncGenerator[None]:
             await notify("shutdown")
     finally:
         running.cancel()
-        # An application that has no lifespan raises: that says so.
+        # An application without lifespan support raises.
         await asyncio.gather(running, return_exceptions=True)
 
 

@@ -1,4 +1,4 @@
-"""Clients of other projects, connected to a cluster."""
+"""Third-party clients, connected to a cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A port of this machine that leads to an address of the cluster."""
+"""Forwards a host port to an address in the cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 async def open_forwarder(network: AsyncioNetwork, address: str, port: int) -> asyncio.Server:
-    """Listen at a free port of the loopback; connections go on from ``network``."""
+    """Listen on a free loopback port; forward connections through ``network``."""
     relays = Relays(logging.getLogger("podwire"), logging.DEBUG)
     dial = functools.partial(network.create_connection, host=address, port=port)
     factory = relays.factory(dial, f"forwarder to {address}:{port}")

@@ -1,4 +1,4 @@
-"""Runs programs of this machine in pods, for ``Cluster.run``."""
+"""Runs host programs in pods, for ``Cluster.run``."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ PODWIRE: Final = (
 async def joined(
     cluster: str, namespace: str, pod: str, argv: Sequence[str], **options: Any
 ) -> AsyncGenerator[Process]:
-    """A program that runs in a pod meanwhile, as ``podwire join`` does it.
+    """A program that runs in a pod in the background, as with ``podwire join``.
 
     ``options`` are those of ``asyncio.create_subprocess_exec``.
     """
@@ -45,7 +45,7 @@ async def joined(
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.terminate()
-        # What it still says is not lost, and does not keep it from ending.
+        # Its remaining output is not lost, and does not block its exit.
         ended = asyncio.ensure_future(process.wait())
         if not (await asyncio.wait({ended}, timeout=GRACE_S))[0]:
             process.kill()
@@ -53,7 +53,7 @@ async def joined(
 
 
 async def until_listening(process: Process, network: AsyncioNetwork, port: int) -> None:
-    """Return when something listens at a port of the pod; PodwireError if the program ends."""
+    """Return when something listens at a port of the pod; PodwireError if the program exits."""
     while process.returncode is None:
         try:
             _, writer = await network.open_connection("127.0.0.1", port)

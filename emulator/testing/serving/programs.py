@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class Server(Protocol):
-    """A listening socket in a pod, which is closed when its container ends."""
+    """A listening socket in a pod, which is closed when its container exits."""
 
     def is_serving(self) -> bool: ...
 
@@ -39,7 +39,7 @@ class Server(Protocol):
     async def wait_closed(self) -> None: ...
 
 
-# How long requests may go on when the test has left the program.
+# How long requests may continue when the test has left the program.
 SHUTDOWN_S: Final = 0.5
 # How often to look whether a restarted container runs.
 RETRY_S: Final = 0.05

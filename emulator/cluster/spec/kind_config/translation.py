@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-    # (address, "tcp" or "udp") → a free port of this machine.
+    # (address, "tcp" or "udp") → a free port of the host.
     FreePort = Callable[[str, str], int]
 
 ROLE_LABEL: Final = "node-role.kubernetes.io/control-plane"
@@ -54,7 +54,7 @@ class Translation:
     """The cluster file for a decoded configuration; raises UsageError where kind would fail.
 
     ``unsupported`` are settings without which the cluster would be a different one, and
-    ``warnings`` those that a job rarely depends on.  ``chosen`` tells which host ports
+    ``warnings`` those that a job rarely depends on.  ``chosen`` lists which host ports
     ``free_port`` has picked; without that function such ports are not published.
     """
 
