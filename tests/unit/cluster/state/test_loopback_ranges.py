@@ -12,7 +12,7 @@ import pytest
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.spec import plan
 from podwire.emulator.cluster.spec.plan import preferred_range
-from podwire.emulator.cluster.state import loopback_ranges as blocks
+from podwire.emulator.cluster.state import loopback_ranges
 from podwire.emulator.cluster.state.loopback_ranges import claim_free_range, share_range
 
 if TYPE_CHECKING:
@@ -91,8 +91,8 @@ def test_two_whole_clusters_of_one_name_get_two_blocks() -> None:
 
 def test_a_killed_cluster_gets_its_block_back_from_its_last_process() -> None:
     name = f"again{os.getpid()}"
-    block, held = blocks.claim_free_range(name)
+    block, held = loopback_ranges.claim_free_range(name)
     threading.Timer(0.2, held.close).start()
-    again, claim = blocks.claim_free_range(name, last=block)
+    again, claim = loopback_ranges.claim_free_range(name, last=block)
     claim.close()
     assert again == block

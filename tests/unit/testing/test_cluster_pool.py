@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 import pytest
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.testing import cluster_pool as stock
+from podwire.emulator.testing import cluster_pool
 from podwire.emulator.testing.cluster_pool import ClusterPool
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class Recorded:
 @pytest.fixture(autouse=True)
 def clusters(monkeypatch: pytest.MonkeyPatch) -> type[Recorded]:
     monkeypatch.setattr(Recorded, "told", [])
-    monkeypatch.setattr(stock, "Cluster", Recorded)
+    monkeypatch.setattr(cluster_pool, "Cluster", Recorded)
     return Recorded
 
 

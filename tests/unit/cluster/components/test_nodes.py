@@ -6,17 +6,17 @@ import os
 import types
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.components import nodes as roles
+from podwire.emulator.cluster.components import nodes
 
 if TYPE_CHECKING:
     import pytest
 
 
 def test_only_a_crowd_of_nodes_gives_way() -> None:
-    assert roles.nodes_niceness(3, 1) == 0
-    assert roles.nodes_niceness(16, 2) == 0
-    assert roles.nodes_niceness(17, 2) == roles.NODE_NICENESS
-    assert roles.nodes_niceness(100, 16) == 0
+    assert nodes.nodes_niceness(3, 1) == 0
+    assert nodes.nodes_niceness(16, 2) == 0
+    assert nodes.nodes_niceness(17, 2) == nodes.NODE_NICENESS
+    assert nodes.nodes_niceness(100, 16) == 0
 
 
 async def test_a_node_gives_way_before_it_does_anything(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -26,16 +26,16 @@ async def test_a_node_gives_way_before_it_does_anything(monkeypatch: pytest.Monk
         done.append((config, env))
 
     monkeypatch.setattr(os, "nice", done.append)
-    monkeypatch.setattr(roles, "run_node", run_node)
-    monkeypatch.setattr(roles, "collect_by_need", lambda in_large_cluster: None)
+    monkeypatch.setattr(nodes, "run_node", run_node)
+    monkeypatch.setattr(nodes, "collect_by_need", lambda in_large_cluster: None)
     env = types.SimpleNamespace(gathers=False)
-    await roles._run_node("config", 10, env)  # type: ignore[arg-type]
+    await nodes._run_node("config", 10, env)  # type: ignore[arg-type]
     assert done == [10, ("config", env)]
 
 
 def test_every_endpoint_of_etcd_has_an_emulated_address() -> None:
     urls = ["http://10.0.0.1:2379", "https://10.0.0.2:2379", "10.0.0.1:2380/", "[::1]:2379"]
-    relays = roles.etcd_relays(7, urls)
+    relays = nodes.etcd_relays(7, urls)
     assert [(relay.host, relay.host_port, relay.ip, relay.port) for relay in relays] == [
         ("10.0.0.1", 2379, 7, 2379),
         ("10.0.0.2", 2379, 7, 2380),
