@@ -157,7 +157,8 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
         if service != DNS_SERVICE:
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
             print(f"cluster DNS: Service {service}{instead}")
-    for line in (*_network(topology, status), *_external_services(components), *_lifetime(status)):
+    services = _external_services(components, topology)
+    for line in (*_network(topology, status), *services, *_lifetime(status)):
         print(line)
 
 
@@ -171,15 +172,17 @@ def _network(topology: Topology, status: ClusterStatus) -> Iterator[str]:
             yield f"{machine.name}: {format_ip(machine.ip)}, {machine.state}"
 
 
-def _external_services(components: Iterable[ComponentStatus]) -> Iterator[str]:
+def _external_services(components: Iterable[ComponentStatus], topology: Topology) -> Iterator[str]:
     """How programs on the host reach Services at nodes' and load balancers' addresses."""
     balanced: set[tuple[str, str, int]] = set()
+    owners = {format_ip(ip): owner for ip, owner in topology.floating}
     for node in components:
         for each in node.get("external_services", ()):
             ip = each.get("ip") or node["ip"]
             at = (each["protocol"], ip, each["port"])
-            # All nodes lead to a load balancer's address; one is enough.
-            if each["real_port"] and at not in balanced:
+            # A load balancer's traffic enters at its owner; any node will do while it has none.
+            is_entry = owners.get(ip, node["name"]) == node["name"]
+            if each["real_port"] and is_entry and at not in balanced:
                 if each.get("ip"):
                     balanced.add(at)
                 schemes = {80: "http://", 443: "https://"}

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import subprocess
+import sys
 from typing import TYPE_CHECKING, Any
 
+import httpx
 import pytest
 
 import podwire
@@ -41,7 +44,14 @@ async def until(condition: Callable[[], Awaitable[bool]]) -> None:
             await asyncio.sleep(0.05)
 
 
-async def scenario(cluster: podwire.Cluster) -> None:
+def fetch_from_host(name: str) -> str:
+    """Request the host URL that ``podwire status`` shows for the Service."""
+    command = (sys.executable, "-m", "podwire", "status", "--name", name)
+    url = subprocess.check_output(command, text=True).partition(f"{ADDRESS}:80: ")[2].split()[0]
+    return httpx.get(url, timeout=30, trust_env=False).text
+
+
+async def scenario(cluster: podwire.Cluster, time: str) -> None:
     async def client(*argv: str) -> str:
         return (await cluster.exec("client-0", *argv)).stdout
 
@@ -80,6 +90,9 @@ async def scenario(cluster: podwire.Cluster) -> None:
     own = (await client("hostname", "-i")).split()[0]
     assert f"RemoteAddr: {own}:" in await client("curl", "-s", ADDRESS)
 
+    if time == "real":
+        assert "Hostname: web" in await asyncio.to_thread(fetch_from_host, cluster.name)
+
     await cluster.delete("pod/web")
     await until_owned_by("")
     assert (await cluster.exec("client-0", "arping", "-c", "1", "-w", "1", ADDRESS)).exit_code == 1
@@ -98,7 +111,7 @@ def test_the_address_moves_to_the_next_node(network: str, time: Any, tmp_path: P
 
     async def main() -> None:
         async with podwire.Cluster(file, time=time) as cluster:
-            await scenario(cluster)
+            await scenario(cluster, time)
 
     podwire.run(main, time=time)
 
