@@ -12,7 +12,7 @@ from podwire.agents.controllers.shared.core.actions import Emit, Patch, Plan
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.announcements import addresses_of
-from podwire.emulator.kube.client.meta import is_deleting, object_reference
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, object_reference
 from podwire.emulator.kube.client.resource import SERVICES
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
+ADDRESS_ANNOTATIONS: Final = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs")
 FAILED: Final = "SyncLoadBalancerFailed"
 # Another Service may have given its address back.
 AGAIN_S: Final = 30.0
@@ -44,7 +45,7 @@ def plan_address(
             return Plan()
         gone = Emit(reference, "Normal", "DeletedLoadBalancer", "Deleted load balancer")
         return Plan((_patch(service, []), gone))
-    wanted = spec.get("loadBalancerIP") or ""
+    wanted = _requested(service)
     if spec.get("loadBalancerClass") or (has and not wanted) or wanted in has:
         return Plan()
     found = wanted or _free(pool, is_taken)
@@ -60,6 +61,13 @@ def plan_address(
             Emit(reference, "Normal", "EnsuredLoadBalancer", "Ensured load balancer"),
         )
     )
+
+
+def _requested(service: Object) -> str:
+    """Return the address that a Service requests by MetalLB's annotation or by its spec, or ""."""
+    annotations = annotations_of(service)
+    annotated = next((annotations[key] for key in ADDRESS_ANNOTATIONS if key in annotations), "")
+    return annotated.strip() or service["spec"].get("loadBalancerIP") or ""
 
 
 def _free(pool: Prefix, is_taken: Callable[[str], bool]) -> str:

@@ -72,6 +72,12 @@ def test_a_wanted_address_replaces_the_one_it_had() -> None:
     assert given(plan(service("172.17.7.130", loadBalancerIP="172.17.7.131"))) == ("172.17.7.131",)
 
 
+def test_metallbs_annotation_requests_an_address() -> None:
+    obj = service("172.17.7.130")
+    obj["metadata"]["annotations"] = {"metallb.io/loadBalancerIPs": "172.17.7.132"}
+    assert given(plan(obj)) == ("172.17.7.132",)
+
+
 def test_other_kinds_of_services_are_left_alone_and_lose_ours() -> None:
     assert plan(None) == Plan()
     assert plan(service(loadBalancerClass="other")) == Plan()
