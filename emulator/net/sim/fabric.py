@@ -199,10 +199,6 @@ class Fabric:
             return name
         raise OSError(-2, f"Name or service not known: {name}")
 
-    def resolve_here(self) -> str:
-        """The name of the machine on which the caller runs."""
-        return self._here().name
-
     def _here(self) -> SimHost:
         host = current_host.get()
         if host is None:

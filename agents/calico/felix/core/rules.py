@@ -7,7 +7,6 @@ hashes are computed from the text.  Source: felix/iptables/{rules,match_builder,
 from __future__ import annotations
 
 import functools
-import re
 from dataclasses import dataclass
 from typing import Final
 
@@ -26,7 +25,6 @@ MAX_KNOWN_CHAINS: Final = 512
 ACCEPT: Final = "--jump ACCEPT"
 DROP: Final = "--jump DROP"
 RETURN: Final = "--jump RETURN"
-_NOT_PLAIN: Final = re.compile(r"[^a-zA-Z0-9 :;,.\-_/()\\|+=?!@#%^&*']")
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,8 +32,6 @@ BOOL: Final = Type("bool")
 INT: Final = Type("int")
 STRING: Final = Type("string")
 NULL: Final = Type("null_type")
-ANY_LIST: Final = Type("list", (DYN,))
-ANY_MAP: Final = Type("map", (DYN, DYN))
 _SHORT: Final = {
     "Duration": "google.protobuf.Duration", "Timestamp": "google.protobuf.Timestamp",
     "Quantity": "kubernetes.Quantity", "URL": "kubernetes.URL", "IP": "net.IP", "CIDR": "net.CIDR",
