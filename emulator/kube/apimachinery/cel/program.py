@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_regexp import compile_regexp
 from podwire.emulator.kube.apimachinery.cel.check import (
     OPTIONAL_FOLDS,
     TYPE_NAMES,
@@ -24,7 +26,7 @@ from podwire.emulator.kube.apimachinery.cel.operators import (
     truth,
 )
 from podwire.emulator.kube.apimachinery.cel.structs import Struct, no_structs
-from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError, Node, parse
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError, Node, PatternError, parse
 from podwire.emulator.kube.apimachinery.cel.table import functions
 from podwire.emulator.kube.apimachinery.cel.values import (
     NOTHING,
@@ -90,6 +92,7 @@ class Program:
         try:
             node = parse(source)
             self.result = check(source, node, types, structs)
+            _check_patterns(source, node)
             self.names = frozenset(_names(node))
             self._run = _compiled(node, dict.fromkeys(types, None))
         except RecursionError:
@@ -102,6 +105,28 @@ class Program:
             return self._run(Run(dict(values), budget))
         except RecursionError:
             raise TooMuchWorkError("expression recursion limit exceeded") from None
+
+
+def _check_patterns(source: str, node: Node) -> None:
+    """Raise ExpressionError for a literal that is not a valid regular expression."""
+    if node.kind in ("call", "member") and node.value in ("matches", "find", "findAll"):
+        # cel-go validates the first argument of matches(), even if that is the text.
+        first = node.args[node.kind == "member"]
+        if node.value == "matches" and _pattern_error(first):
+            raise ExpressionError(source, [(first.at, "invalid matches argument")])
+        if error := _pattern_error(node.args[1]):
+            raise PatternError(source, node.args[1].at, error)
+    for each in node.args:
+        _check_patterns(source, each)
+
+
+def _pattern_error(node: Node) -> str:
+    if node.kind == "literal" and isinstance(node.value, str):
+        try:
+            compile_regexp(node.value)
+        except UsageError as error:
+            return str(error)
+    return ""
 
 
 def _names(node: Node) -> list[str]:

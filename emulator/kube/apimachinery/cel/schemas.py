@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.kube.apimachinery import fielderrors as fe
 from podwire.emulator.kube.apimachinery.cel.program import Budget, Program
-from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError
+from podwire.emulator.kube.apimachinery.cel.syntax import ExpressionError, PatternError
 from podwire.emulator.kube.apimachinery.cel.types import DYN, STRING, Type
 from podwire.emulator.kube.apimachinery.cel.values import (
     NOTHING,
@@ -117,6 +117,8 @@ def compile_rule(section: Object, itself: Type) -> _Rule:
     if section.get("messageExpression"):
         try:
             message = Program(str(section["messageExpression"]), names)
+        except PatternError as error:
+            raise ValueError(f"messageExpression instantiation failed: {error}") from None
         except ExpressionError as error:
             raise ValueError(f"messageExpression compilation failed: {error}") from None
         if message.result.name != "string":
@@ -310,6 +312,8 @@ def _wrong_rule(section: Object, itself: Type, where: str, within: str) -> list[
     shown = fe.Text(_in_go(section))
     try:
         rule = compile_rule(section, itself)
+    except PatternError as error:
+        return [fe.invalid(f"{where}.rule", shown, f"program instantiation failed: {error}")]
     except ExpressionError as error:
         return [fe.invalid(f"{where}.rule", shown, f"compilation failed: {error}")]
     except ValueError as error:

@@ -48,6 +48,14 @@ class ExpressionError(Exception):
         self.problems = problems
 
 
+class PatternError(ExpressionError):
+    """An invalid constant regular expression, which cel-go finds only after the type check."""
+
+    def __init__(self, source: str, at: int, text: str) -> None:
+        super().__init__(source, [(at, text)])
+        self.args = (text,)
+
+
 def _shown(source: str, at: int, text: str) -> str:
     """A problem with its line and a mark below, as cel-go prints it."""
     before = source[:at]

@@ -131,6 +131,14 @@ def test_transitions_compare_with_what_there_was() -> None:
             "properties[a].anyOf[0].type: Forbidden: must be empty to be structural",
         ),
         (schema({"rule": " "}), "[0].rule: Required value: rule is not specified"),
+        (
+            schema({"rule": "'a'.matches('(?=a)')"}),
+            "compilation failed: ERROR: <input>:1:13: invalid matches argument",
+        ),
+        (
+            schema({"rule": "'a'.find('(') == 'a'"}),
+            "program instantiation failed: error parsing regexp: missing closing ): `(`",
+        ),
         (schema({"rule": "self.min"}), "cel expression must evaluate to a bool"),
         (
             schema({"rule": "self.size > 1"}),
