@@ -78,6 +78,7 @@ nav:
   - Reference:
       - cli.md
       - python-api.md
+      - extension-api.md
       - cluster-file.md
       - emulated.md
       - images.md

@@ -259,7 +259,7 @@ class Machine:
 class NodeNetwork:
     """The daemons of a pod network on one node, and its plugin."""
 
-    # Connects pods to the network; required.  ``agents/cni`` has plugins.
+    # Connects pods to the network; required.  ``bridged_pods`` returns a plugin.
     plugin: PodNetwork
     # The node is ready when each of these has called ``daemon_env(name).ready()``.
     daemons: Sequence[str] = ()
@@ -281,7 +281,7 @@ class NodeNetwork:
     async def leave(self) -> None:
         """Notify other nodes that this node is shutting down gracefully.
 
-        ``run`` continues during this call, for at most LEAVE_S.
+        ``run`` continues during this call, for at most one second.
         """
 
     async def give_back(self) -> None:

@@ -17,9 +17,13 @@ from podwire.exports import lazy
 
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
+    from podwire.emulator.net.addr import Addr, Prefix
+    from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.net.events import (
         AddressMoved,
+        Event,
         FaultAdded,
         FaultRemoved,
         FaultRetargeted,
@@ -29,30 +33,70 @@ if TYPE_CHECKING:
         Snapshot,
         StateChanged,
     )
-    from podwire.emulator.net.topology import Topology
+    from podwire.emulator.net.faults import Fault, Impairment, LinkFault, ProcessFault, Target
+    from podwire.emulator.net.sim.loop import NotSimulatedError
+    from podwire.emulator.net.topology import (
+        ActiveFault,
+        Address,
+        Interface,
+        Kind,
+        Link,
+        Machine,
+        Segment,
+        State,
+        Topology,
+    )
     from podwire.emulator.testing.cluster import Cluster
+    from podwire.emulator.testing.objects import Manifest
     from podwire.emulator.testing.observed import CapturedPacket, Completed, Hop, Trace
     from podwire.emulator.testing.run import run
+    from podwire.emulator.testing.schedule import Timetable
+    from podwire.emulator.testing.serving.programs import AsgiApp, Message, Program, StreamHandler
     from podwire.emulator.testing.sync import Response, SyncCluster
 
 __all__ = [
+    "ActiveFault",
+    "Addr",
+    "Address",
     "AddressMoved",
     "ApiError",
+    "AsgiApp",
+    "AsyncioNetwork",
     "CapturedPacket",
     "Cluster",
     "Completed",
+    "Event",
+    "Fault",
     "FaultAdded",
     "FaultRemoved",
     "FaultRetargeted",
     "Hop",
+    "Impairment",
+    "Interface",
+    "Kind",
+    "Link",
+    "LinkFault",
+    "Machine",
     "MachineAdded",
     "MachineChanged",
     "MachineRemoved",
+    "Manifest",
+    "Message",
+    "NotSimulatedError",
+    "Object",
     "PodwireError",
+    "Prefix",
+    "ProcessFault",
+    "Program",
     "Response",
+    "Segment",
     "Snapshot",
+    "State",
     "StateChanged",
+    "StreamHandler",
     "SyncCluster",
+    "Target",
+    "Timetable",
     "Topology",
     "Trace",
     "UsageError",
@@ -61,15 +105,25 @@ __all__ = [
 
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
+    "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",
+    "emulator.net.addr": "Addr Prefix",
+    "emulator.net.aio.asyncio_network": "AsyncioNetwork",
     "emulator.net.events": (
-        "AddressMoved FaultAdded FaultRemoved FaultRetargeted MachineAdded MachineChanged "
-        "MachineRemoved Snapshot StateChanged"
+        "AddressMoved Event FaultAdded FaultRemoved FaultRetargeted MachineAdded MachineChanged"
+        " MachineRemoved Snapshot StateChanged"
     ),
-    "emulator.net.topology": "Topology",
+    "emulator.net.faults": "Fault Impairment LinkFault ProcessFault Target",
+    "emulator.net.sim.loop": "NotSimulatedError",
+    "emulator.net.topology": (
+        "ActiveFault Address Interface Kind Link Machine Segment State Topology"
+    ),
     "emulator.testing.cluster": "Cluster",
+    "emulator.testing.objects": "Manifest",
     "emulator.testing.observed": "CapturedPacket Completed Hop Trace",
     "emulator.testing.run": "run",
+    "emulator.testing.schedule": "Timetable",
+    "emulator.testing.serving.programs": "AsgiApp Message Program StreamHandler",
     "emulator.testing.sync": "Response SyncCluster",
 }
 

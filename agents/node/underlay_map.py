@@ -42,7 +42,7 @@ MAX_LOGGED_BYTES: Final = 200
 
 @dataclass(frozen=True)
 class UnderlayEntry:
-    """One node's addresses, as text like in the JSON."""
+    """One node's emulated and real addresses, as strings."""
 
     name: str
     ip: str

@@ -1,4 +1,4 @@
-"""Generates docs/python-api.md from the signatures and docstrings of the public API."""
+"""Generates docs/python-api.md and extension-api.md from the public API's docstrings."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from podwire import images, networks, pytest_plugin
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.kube.apimachinery import objects as api_objects
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.net import events, topology
+from podwire.emulator.net import addr, events, faults, topology
 from podwire.emulator.testing import objects, observed, schedule, sync
 from podwire.emulator.testing.serving import programs
 
@@ -25,10 +25,15 @@ if TYPE_CHECKING:
 
 INTRODUCTION: Final = """\
 Podwire's public API is the module `podwire` with the pytest plugin, and two modules for extensions:
-[`podwire.networks`](#podwirenetworks) and [`podwire.images`](#podwireimages). Later releases keep
-these names working. All other modules are internal and may change, except that import paths which
+[`podwire.networks` and `podwire.images`](extension-api.md). Every type on this page can be imported
+from `podwire`. Later releases keep these names working.
+ All other modules are internal and may change, except that import paths which
 an earlier release documented remain as aliases. For an introduction with examples, see
 [Integration tests](testing.md)."""
+EXTENSIONS: Final = """\
+These modules are for authors of [pod networks](networks.md) and [images](images.md). A type that
+appears in a signature but has no section here is internal: use the values that you receive, but do
+not import it. For tests, see the [Python API](python-api.md)."""
 RESULTS: Final = (
     observed.Completed,
     observed.Trace,
@@ -38,26 +43,52 @@ RESULTS: Final = (
     topology.Topology,
     topology.Machine,
     topology.Interface,
+    topology.Address,
+    topology.Segment,
+    podwire.Prefix,
+    topology.Link,
     topology.ActiveFault,
+    faults.LinkFault,
+    faults.ProcessFault,
+    faults.Target,
+    faults.Impairment,
     *get_args(events.Event),
+    podwire.AsyncioNetwork,
 )
-ERRORS: Final = (PodwireError, UsageError, ApiError)
-# Names that appear in signatures but exist only for type checkers, by module.
+ERRORS: Final = (PodwireError, UsageError, ApiError, podwire.NotSimulatedError)
+# The type aliases that appear in signatures, by module.
 ALIASES: Final = {
     api_objects: ("Object",),
     objects: ("Manifest",),
+    addr: ("Addr",),
     events: ("Event",),
+    faults: ("Fault",),
     topology: ("Kind", "State"),
     programs: ("Program", "AsgiApp", "Message", "StreamHandler"),
     schedule: ("Timetable",),
 }
 # Methods that only Podwire itself calls, although their names have no underscore.
 INTERNAL: Final = frozenset(
-    ("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of", "Topology.latency")
+    (
+        *("Cluster.begin", "Cluster.begin_to_stop", "Cluster.give_up", "Trace.of"),
+        *("Topology.latency", "LinkFault.affects", "ProcessFault.as_link_fault"),
+        "ProcessFault.with_remedy",
+    )
 ) | {
     f"{cls}.{name}"
-    for cls in ("Machine", "Interface", "ActiveFault")
+    for cls in ("Machine", "Interface", "ActiveFault", "Segment", "Link")
     for name in ("to_json", "from_json")
+}
+# The members for authors, of classes whose other members serve Podwire itself.
+SELECTED: Final = {
+    "Kernel": r"netns.*",
+    "LinkQuality": r"latency_s|jitter_s|loss|duplicate|reorder",
+    "RoleEnv": r"clock|rng|log|ready",
+    "Route": r"(?!paths|_)\w+",
+    "StackNetwork": r"loop|getaddrinfo|create_\w+|open_connection|start_server|ping",
+    "World": r"add_host|rng|until",
+    "NetNs": r"(link|addr|route|neigh|fdb)(s?|_(add|del|set|replace|change))",
+    "ShellContext": r"std(in|out|err)|env|cwd|files|network|interrupt|clock|print.*",
 }
 # Instance attributes, which have no docstring.
 ATTRIBUTES: Final = {"Cluster": {"name: str": "The cluster's name, for `podwire --name`."}}
@@ -71,7 +102,7 @@ def generate() -> str:
     blocks = ["# Python API", md.notice("docstrings"), md.paragraph(INTRODUCTION)]
     for name in podwire.__all__:
         found = getattr(podwire, name)
-        if found in (*RESULTS, *ERRORS):
+        if found in (*RESULTS, *ERRORS) or any(name in names for names in ALIASES.values()):
             continue
         blocks.append(f"## podwire.{name}")
         blocks += _class(found) if isinstance(found, type) else _function(found, name)
@@ -82,19 +113,62 @@ def generate() -> str:
     for error in ERRORS:
         blocks += [f"### {error.__name__}", _docstring(error.__doc__)]
         blocks.append(f"Base: `{_public_base(error).__name__}`.")
-    return md.page([*blocks, *_pytest_plugin(), *_extension(networks), *_extension(images)])
+    return md.page([*blocks, *_pytest_plugin()])
+
+
+def generate_extensions() -> str:
+    """Return the page of the modules for extensions."""
+    head = ["# Extension API", md.notice("docstrings"), md.paragraph(EXTENSIONS)]
+    return md.page([*head, *_extension(networks), *_extension(images)])
 
 
 def _extension(module: ModuleType) -> Iterator[str]:
-    """List the names of a module for extensions, each with the first paragraph of its docstring."""
+    """Describe each name of a module for extensions."""
     yield f"## {module.__name__}"
     yield _docstring(module.__doc__)
-    summaries = {
-        name: SUMMARIES.get(name) or getattr(module, name).__doc__.split("\n\n")[0]
-        for name in module.__all__
-    }
-    rows = [(md.code(name), _cell(text)) for name, text in summaries.items()]
-    yield md.table(("Name", "Description"), rows)
+    for name in module.__all__:
+        found = getattr(module, name)
+        yield f"### {name}"
+        if module is images and name in networks.__all__:
+            yield f"The same class as [`podwire.networks.{name}`](#{name.lower()})."
+        elif name in SUMMARIES:
+            yield SUMMARIES[name]
+        elif isinstance(found, type):
+            yield from _extension_class(found)
+        else:
+            yield from _function(found, name)
+
+
+def _is_selected(cls: type, name: str) -> bool:
+    return bool(re.fullmatch(SELECTED.get(cls.__name__, r"[^_].*"), name))
+
+
+def _fields(cls: type) -> Iterator[tuple[str, str]]:
+    """Yield the declaration of each public field, and the comment above it."""
+    source = inspect.getsource(cls)
+    (definition,) = ast.parse(source).body
+    for node in ast.iter_child_nodes(definition):
+        if isinstance(node, ast.AnnAssign | ast.Assign):
+            text = ast.unparse(node).replace("'", '"')
+            above = map(str.strip, reversed(source.splitlines()[: node.lineno - 1]))
+            comment = [*itertools.takewhile(lambda line: line.startswith("#"), above)]
+            if _is_selected(cls, re.split(r"\W", text)[0]):
+                yield text, " ".join(line[1:] for line in reversed(comment))
+
+
+def _extension_class(cls: type) -> Iterator[str]:
+    """Describe a class that authors subclass or receive: its fields, properties and methods."""
+    yield _docstring(cls.__doc__)
+    members = {name: each for name, each in _members(cls).items() if _is_selected(cls, name)}
+    properties = [(_typed(n, m), m.__doc__) for n, m in members.items() if isinstance(m, property)]
+    rows = [(md.code(text), _cell(about)) for text, about in (*_fields(cls), *properties)]
+    yield md.table(("Attribute", "Description"), rows)
+    for name, member in members.items():
+        if not isinstance(member, property):
+            yield f"#### {cls.__name__}.{name}"
+            signature = _signature(getattr(cls, name), name)
+            decorator = "@classmethod\n" if isinstance(member, classmethod) else ""
+            yield from (md.fenced(decorator + signature, "python"), _docstring(member.__doc__))
 
 
 def _public_base(error: type) -> type:
@@ -128,6 +202,8 @@ def _signature(function: Callable[..., Any], name: str) -> str:
             parts.append("*")
         stars = {"VAR_POSITIONAL": "*", "VAR_KEYWORD": "**"}.get(parameter.kind.name, "")
         default = "" if parameter.default is parameter.empty else f" = {parameter.default!r}"
+        if " at 0x" in default:  # the address differs between runs
+            default = " = ..."
         if parameter.name != "self":
             parts.append(f"{stars}{parameter.name}: {parameter.annotation}{default}")
     result = f" -> {signature.return_annotation}"
@@ -197,10 +273,10 @@ def _result(cls: type) -> Iterator[str]:
     fields = [
         f"    {ast.unparse(node.target)}: {ast.unparse(node.annotation)}"
         for node in ast.iter_child_nodes(definition)
-        if isinstance(node, ast.AnnAssign)
+        if isinstance(node, ast.AnnAssign) and not ast.unparse(node.target).startswith("_")
     ]
     yield f"### {cls.__name__}"
-    yield md.fenced("\n".join([f"class {cls.__name__}:", *fields]), "python")
+    yield md.fenced("\n".join([f"class {cls.__name__}:", *(fields or ["    ..."])]), "python")
     yield _docstring(cls.__doc__)
     rows = []
     for name, member in _members(cls).items():
@@ -208,6 +284,7 @@ def _result(cls: type) -> Iterator[str]:
             typed = _typed(name, member)
         else:
             typed = _signature(getattr(cls, name), name).removeprefix("def ")
+            typed = re.sub(r",?\n(?=\))|(?<=\()\n +", "", typed).replace("\n    ", " ")
         rows.append((md.code(typed), _cell(member.__doc__)))
     if rows:
         yield md.table(("Attribute", "Description"), rows)

@@ -13,6 +13,7 @@ def generated() -> dict[str, str]:
     return {
         "docs/cli.md": cli_reference.generate(),
         "docs/python-api.md": api_reference.generate(),
+        "docs/extension-api.md": api_reference.generate_extensions(),
         "docs/cluster-file.md": cluster_reference.generate(page, cluster_schema(networks.NAMES)),
         "docs/cluster.schema.json": schema_text(networks.NAMES),
     }

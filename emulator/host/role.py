@@ -31,7 +31,7 @@ def _ignore(info: str) -> None:
 class RoleEnv:
     """Time, randomness, a log, and a way to report readiness.
 
-    A role's ``run_…(config, env)`` returns only when cancelled and raises when it fails; it calls
+    A daemon runs until it is cancelled, and raises an exception if it fails.  It calls
     ``env.ready(info)`` once, as soon as clients can use it.
     """
 

@@ -79,6 +79,8 @@ _SETTINGS: Final = tuple(name for name in Impairment._fields if name != "reason"
 class Target:
     """A machine, or the pods that a name or a label selector represents at any moment.
 
+    ``kind`` is ``machine``, ``pod``, ``service``, ``selector`` (``name`` is the label selector), or
+    a workload's kind in lower case, such as ``deployment``.
     ``text`` is the user's spelling, which does not count in comparisons.
     """
 
@@ -108,8 +110,8 @@ DNS_PODS: Final = Target(SELECTOR, "k8s-app=kube-dns", "kube-system", DNS)
 class LinkFault:
     """An impairment of the packets between ``near`` and ``far``, or only from ``near`` to ``far``.
 
-    Without ``far``, machines are separated as a group from everything else, and pods each on its
-    own.
+    Without ``far``, machines are separated from everything else as a group, and pods individually.
+    A cut is an impairment whose ``loss`` is 100.
     """
 
     near: tuple[Target, ...]
@@ -159,6 +161,7 @@ class LinkFault:
 class ProcessFault:
     """A machine or program that has crashed, is powered off, hangs, or is slow by ``delay_s``.
 
+    ``kind`` is ``crash``, ``poweroff``, ``hang`` or ``slow``.
     With ``program`` only that program fails: kube-proxy on ``machine``, or cluster DNS, which has
     no machine.
     """

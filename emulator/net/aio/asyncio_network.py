@@ -17,7 +17,7 @@ DEFAULT_STREAM_LIMIT: Final = 64 * 1024  # asyncio's own default for StreamReade
 
 
 class AsyncioNetwork(ABC):
-    """``open_connection`` and ``start_server`` by means of the abstract methods."""
+    """asyncio's network functions inside a pod or node; ``Cluster.network`` returns one."""
 
     @property
     @abstractmethod
@@ -38,7 +38,7 @@ class AsyncioNetwork(ABC):
         ssl: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
     ) -> tuple[asyncio.Transport, P]:
-        """As loop.create_connection."""
+        """Like ``loop.create_connection``."""
 
     @abstractmethod
     async def create_server(
@@ -49,7 +49,7 @@ class AsyncioNetwork(ABC):
         *,
         backlog: int = 100,
     ) -> Any:
-        """As loop.create_server; the server has its ``address``."""
+        """Like ``loop.create_server``; the server has its ``address``."""
 
     @abstractmethod
     async def create_datagram_endpoint(
@@ -58,7 +58,7 @@ class AsyncioNetwork(ABC):
         local_addr: tuple[str, int] | None = None,
         remote_addr: tuple[str, int] | None = None,
     ) -> tuple[asyncio.DatagramTransport, D]:
-        """As loop.create_datagram_endpoint."""
+        """Like ``loop.create_datagram_endpoint``."""
 
     async def open_connection(
         self,
@@ -70,7 +70,7 @@ class AsyncioNetwork(ABC):
         ssl: ssl.SSLContext | None = None,
         server_hostname: str | None = None,
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """As asyncio.open_connection."""
+        """Like ``asyncio.open_connection``."""
         reader = asyncio.StreamReader(limit=limit, loop=self.loop)
         protocol = asyncio.StreamReaderProtocol(reader, loop=self.loop)
         transport, _ = await self.create_connection(
@@ -93,7 +93,7 @@ class AsyncioNetwork(ABC):
         limit: int = DEFAULT_STREAM_LIMIT,
         backlog: int = 100,
     ) -> Any:
-        """As asyncio.start_server."""
+        """Like ``asyncio.start_server``."""
 
         def factory() -> asyncio.StreamReaderProtocol:
             reader = asyncio.StreamReader(limit=limit, loop=self.loop)

@@ -47,7 +47,7 @@ class StalledError(PodwireError):
 
 
 class NotSimulatedError(PodwireError):
-    """The simulated program used something of the real machine."""
+    """Code in virtual time used a thread, a subprocess or a real socket."""
 
 
 class _VirtualSelector(selectors.BaseSelector):

@@ -109,7 +109,7 @@ class Kernel:
         return ns
 
     def netns_add(self, name: str) -> NetNs:
-        """Make a namespace; its lo is down, as a new one's is."""
+        """Create a network namespace; its loopback device is down, as in Linux."""
         if name in self._namespaces:
             raise UsageError(f'Cannot create namespace file "/var/run/netns/{name}": File exists')
         if len(self._namespaces) >= MAX_NETNS:
@@ -120,7 +120,7 @@ class Kernel:
         return self._make(name)
 
     def netns_del(self, name: str) -> None:
-        """Remove a namespace; its devices go, sockets end."""
+        """Delete a network namespace with its devices, and close its sockets."""
         ns = self.netns(name)
         if ns is self.root:
             raise UsageError("the root namespace cannot be deleted")
@@ -133,7 +133,7 @@ class Kernel:
         self.invalidate_flows()
 
     def netns(self, name: str) -> NetNs:
-        """Return a namespace; UsageError if there is none of that name."""
+        """Return a network namespace; raises UsageError if it does not exist."""
         found = self._namespaces.get(name)
         if found is None:
             raise UsageError(f'Cannot open network namespace "{name}": No such file or directory')

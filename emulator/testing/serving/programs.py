@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import functools
 import inspect
+from collections.abc import Awaitable, Callable, MutableMapping
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from aiohttp import web
@@ -15,18 +16,18 @@ from podwire.emulator.net.aio.stack_tls import TlsAccepting
 
 if TYPE_CHECKING:
     import ssl
-    from collections.abc import AsyncGenerator, Awaitable, Callable, MutableMapping
+    from collections.abc import AsyncGenerator
 
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 
-    Message = MutableMapping[str, Any]
-    # Starlette, FastAPI, Django and others.
-    AsgiApp = Callable[
-        [Message, Callable[[], Awaitable[Message]], Callable[[Message], Awaitable[None]]],
-        Awaitable[None],
-    ]
-    StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
-    Program = web.Application | AsgiApp | StreamHandler
+Message = MutableMapping[str, Any]
+# Starlette, FastAPI, Django and others.
+AsgiApp = Callable[
+    [Message, Callable[[], Awaitable[Message]], Callable[[Message], Awaitable[None]]],
+    Awaitable[None],
+]
+StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+Program = web.Application | AsgiApp | StreamHandler
 
 
 class Server(Protocol):

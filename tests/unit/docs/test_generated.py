@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import builtins
+import collections.abc
 import contextlib
 import json
+import pathlib
 import re
+import typing
 
 import pytest
 
+import podwire
 from docs.tools import ROOT, cli_reference, cluster_reference
 from docs.tools.generate import generated
 from podwire import Cluster, SyncCluster
@@ -73,6 +78,24 @@ def test_the_api_reference_describes_every_public_member(files: dict[str, str], 
             signature, _, text = section(page, f"{cls.__name__}.{name}").partition("\n```\n")
             assert f"def {name}(" in signature
             assert text.strip(), f"{cls.__name__}.{name} has no docstring"
+
+
+def test_every_type_in_the_api_reference_can_be_imported(files: dict[str, str]) -> None:
+    page = files["docs/python-api.md"]
+    code = re.findall(r"^```python\n(.*?)^```", page, re.DOTALL | re.MULTILINE)
+    code += re.findall(r"^\| (?:`|<code>)(.*?) \|", page, re.MULTILINE)
+    names = set(re.findall(r"(?<![\w.\"'])[A-Z][a-z]\w+", "\n".join(code)))
+    modules = (podwire, builtins, typing, collections.abc, contextlib, pathlib)
+    assert {"LinkFault", "Manifest", "Segment"} <= names
+    assert not {name for name in names if not any(hasattr(each, name) for each in modules)}
+    assert all(hasattr(podwire, name) for name in podwire.__all__)
+
+
+def test_the_extension_reference_has_fields_and_methods(files: dict[str, str]) -> None:
+    page = files["docs/extension-api.md"]
+    assert "def read(fields: Fields, pod_cidr: Prefix)" in section(page, "Network.read")
+    assert "`plugin: PodNetwork` | Connects pods" in section(page, "NodeNetwork")
+    assert "count: int" in section(page, "start_nodes")
 
 
 def test_the_cluster_file_page_has_a_row_for_every_field(files: dict[str, str]) -> None:

@@ -22,7 +22,7 @@ MAX_ROUTES: Final = 65536
 
 
 class RouteType(enum.StrEnum):
-    """RTN_* of linux/rtnetlink.h by iproute2's names."""
+    """The route types of Linux (``RTN_*``), with the names that iproute2 uses."""
 
     UNICAST = "unicast"
     LOCAL = "local"
@@ -95,7 +95,7 @@ def path_hash(src: int, dst: int, more: int = 0) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """One route.  ``scope`` "" means the one iproute2 derives: link without a gateway, else global.
+    """A route.  An empty ``scope`` is ``link`` without a gateway, and ``global`` with one.
 
     ``linkdown`` is set in dumps only: the device has no carrier.  A route with ``nexthops`` has no
     device or gateway itself; lookups return one of its ``paths``.
