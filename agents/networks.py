@@ -165,7 +165,7 @@ def _checked(entry: EntryPoint) -> type[Network]:
     found = _load(entry, "network")
     name = getattr(found, "name", None)
     if not (isinstance(found, type) and issubclass(found, Network)):
-        problem = f"is not derived from {Network.__module__}.{Network.__name__}"
+        problem = "is not derived from podwire.networks.Network"
     elif name != entry.name:
         problem = f"has the name {name!r}, not {entry.name!r}"
     else:

@@ -125,11 +125,41 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 
 def _settings_of(item: pytest.Item) -> dict[str, Any]:
-    """The arguments of a test's marker, which are those of podwire.Cluster."""
+    """Return the arguments of a test's marker for podwire.Cluster; raise pytest.UsageError."""
     marker = item.get_closest_marker("podwire")
-    settings: dict[str, Any] = {} if marker is None else dict(marker.kwargs)
+    if marker is None:
+        return {}
+    settings = dict(marker.kwargs)
+    if marker.args:
+        if len(marker.args) > 1 or "file" in settings or not _is_path(marker.args[0]):
+            raise pytest.UsageError(
+                "@pytest.mark.podwire: only the cluster file can be a positional argument; name "
+                "the others, such as nodes=2"
+            )
+        settings["file"] = marker.args[0]
+    _check_names("@pytest.mark.podwire", settings, "seed")
     settings.pop("seed", None)
     return settings
+
+
+def _is_path(value: object) -> bool:
+    return isinstance(value, str | os.PathLike)
+
+
+def _check_names(where: str, settings: dict[str, Any], *extra: str) -> None:
+    """Raise pytest.UsageError for a name that is no argument of podwire.Cluster."""
+    from difflib import get_close_matches
+
+    from podwire import Cluster
+
+    known = [*inspect.signature(Cluster).parameters, *extra]
+    for name in settings:
+        if name not in known:
+            close = get_close_matches(name, known)
+            hint = f"; did you mean {close[0]!r}?" if close else ""
+            raise pytest.UsageError(
+                f"{where}: unknown argument {name!r} (available: {', '.join(known)}){hint}"
+            )
 
 
 def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
@@ -138,7 +168,10 @@ def _next_settings(request: pytest.FixtureRequest) -> dict[str, Any] | None:
     if "podwire_cluster" not in getattr(item, "fixturenames", ()):
         return None
     assert item is not None
-    settings = _settings_of(item)
+    try:
+        settings = _settings_of(item)
+    except pytest.UsageError:
+        return None  # that test reports it
     if settings.get("time") == "virtual" or item.get_closest_marker("skip") is not None:
         return None
     return settings
@@ -229,6 +262,7 @@ def _podwire_for_all(podwire_settings: dict[str, Any]) -> Generator[tuple[Cluste
     from podwire import Cluster
     from podwire.emulator.testing.cleaning import Snapshot
 
+    _check_names("podwire_settings", podwire_settings)
     cluster = Cluster(**podwire_settings).start()
     try:
         yield cluster, asyncio.run(Snapshot.take(cluster))

@@ -12,6 +12,7 @@ import functools
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import Prefix, format_ip, format_mac, parse_ip, parse_mac
 from podwire.emulator.net.faults import Fault, Impairment, from_json, to_json
 
@@ -36,7 +37,7 @@ def mac_of(ip: int) -> bytes:
 
 
 class Address(NamedTuple):
-    """An interface's IP address with its prefix length."""
+    """An interface's IP address, as an integer, with its prefix length; ``str()`` formats both."""
 
     ip: int
     length: int
@@ -52,6 +53,7 @@ class Address(NamedTuple):
 
     @property
     def subnet(self) -> Prefix:
+        """The subnet that contains the address."""
         return Prefix.of(self.ip, self.length)
 
 
@@ -87,7 +89,9 @@ class Machine:
     """A node, client, server or gateway.
 
     ``gateways`` are the next hops of its default routes.  A server that shares another machine's
-    address has no interface; ``runs_on`` names that machine.
+    address has no interface; ``runs_on`` names that machine.  Addresses are integers, which
+    ``ipaddress.ip_address`` converts.  ``podwire.networks.Machine`` is a different class: a node as
+    a pod network's code sees it.
     """
 
     name: str
@@ -169,7 +173,10 @@ class Link:
 
 @dataclass(frozen=True, slots=True)
 class ActiveFault:
-    """A fault, and the pods that it currently affects as pairs of name and address."""
+    """A fault, and the pods that it currently affects as pairs of name and address.
+
+    ``fault`` is a ``LinkFault`` or a ``ProcessFault``; ``str()`` describes it.
+    """
 
     fault: Fault
     pods: tuple[tuple[str, str], ...] = ()
@@ -226,7 +233,16 @@ class Topology:
         return self.zone_of(machine.runs_on) if machine.runs_on else machine.zone
 
     def delay_s(self, source: str, target: str) -> float:
-        """Return the configured one-way delay between two machines, without faults."""
+        """Return the configured one-way delay between two machines, without faults.
+
+        Raises ``UsageError`` for a name that is not in ``by_name``.
+        """
+        for name in (source, target):
+            if name not in self.by_name:
+                raise UsageError(f"unknown machine {name!r}; Topology.by_name lists the machines")
+        return self._delay_s(source, target)
+
+    def _delay_s(self, source: str, target: str) -> float:
         if not self.links:
             return 0.0
         one, other = self.zone_of(source), self.zone_of(target)
@@ -235,7 +251,7 @@ class Topology:
 
     def latency(self, source: str, target: str) -> tuple[Impairment, ...]:
         """Return ``delay_s`` in the form in which nodes add it to the impairments of faults."""
-        delay_s = self.delay_s(source, target)
+        delay_s = self._delay_s(source, target)
         reason = f"the latency between zones is {delay_s * 1000:g} ms (zones.delay)"
         return (Impairment(delay_s=delay_s, reason=reason),) if delay_s else ()
 

@@ -2,17 +2,48 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import re
 import warnings
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, NoReturn, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn, ParamSpec, TypeVar
+
+from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Generator
     from types import TracebackType
 
 T = TypeVar("T")
 P = ParamSpec("P")
+
+# The remedies in the messages of code that is shared with the command line, and their replacements.
+_REMEDIES: Final = {
+    r" \(podwire \w+\)": "",
+    r"; 'podwire heal [^']*' restores it": " (an injected fault)",
+    r"; see '(podwire|kubectl) [^']*'": "",
+    r"'podwire hang (\w+)'": r"hang('\1')",
+}
+
+
+@contextlib.contextmanager
+def python_remedies() -> Generator[None]:
+    """Replace the commands that an error suggests, which do not help a Python caller."""
+    try:
+        yield
+    except PodwireError as error:
+        if len(error.args) == 1 and isinstance(text := error.args[0], str):
+            for pattern, replacement in _REMEDIES.items():
+                text = re.sub(pattern, replacement, text)
+            error.args = (text,)
+        raise
+
+
+def check_text(where: str, value: object, hint: str) -> None:
+    """Raise UsageError unless an argument is a string."""
+    if not isinstance(value, str):
+        raise UsageError(f"{where}: expected a string, got {value!r}; {hint}")
 
 
 class Block(AbstractAsyncContextManager[T]):
@@ -27,7 +58,8 @@ class Block(AbstractAsyncContextManager[T]):
 
     async def __aenter__(self) -> T:
         self._is_used = True
-        return await self._manager.__aenter__()
+        with python_remedies():
+            return await self._manager.__aenter__()
 
     async def __aexit__(
         self,
@@ -37,7 +69,8 @@ class Block(AbstractAsyncContextManager[T]):
     ) -> bool | None:
         if error is not None and self._note:
             error.add_note(self._note)
-        return await self._manager.__aexit__(kind, error, traceback)
+        with python_remedies():
+            return await self._manager.__aexit__(kind, error, traceback)
 
     @property
     def _hint(self) -> str:

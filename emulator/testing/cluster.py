@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.topology import follow
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.net.topology import Topology
@@ -34,7 +36,11 @@ class Cluster(ClusterPrograms, ClusterFaults):
     a mapping such as ``{"count": 2, "delay": "10ms"}``.
 
     ``name`` is the name for ``podwire --name``; the default is a random one, available as the
-    attribute ``name``.  An existing cluster of that name is never deleted or reused.
+    attribute ``name``.  The cluster file's ``name`` is not used, so that tests can share a file.
+    An existing cluster of that name is never deleted or reused.
+
+    Methods accept a node's host name and the name of its Node object, which differ with
+    ``nodeNames: address``.
 
     With ``time="real"``, the default, the components are processes that exchange real packets, and
     they stop when this process exits at the latest.  With ``time="virtual"``, they are simulated on
@@ -54,8 +60,18 @@ class Cluster(ClusterPrograms, ClusterFaults):
         """Follow the topology with ``async for``: first a ``Snapshot``, then each change.
 
         The stream begins when the first event is read.  A reader that falls 4,096 events behind
-        gets a new ``Snapshot``.  Iteration raises ``PodwireError`` when the cluster stops.
+        gets a new ``Snapshot``.  Iteration ends when this object stops the cluster, and raises
+        ``PodwireError`` if the cluster disappears otherwise.
         """
         node = self._machines.machine(self.nodes[0])
         address = Path(node["control"]).with_stem("supervisor")
-        return follow(SupervisorClient(address, self._machines.transport))
+        return self._until_stopped(follow(SupervisorClient(address, self._machines.transport)))
+
+    async def _until_stopped(self, source: AsyncGenerator[Event]) -> AsyncGenerator[Event]:
+        try:
+            async with contextlib.aclosing(source):
+                async for event in source:
+                    yield event
+        except (PodwireError, OSError):
+            if not self._is_stopping:
+                raise

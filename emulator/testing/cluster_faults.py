@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.faults.injector import check_impairment
+from podwire.emulator.cluster.faults.injector import check_impairment, ineffective_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
-from podwire.emulator.testing.blocks import block, fault
+from podwire.emulator.testing.blocks import block, check_text, fault, python_remedies
 from podwire.emulator.testing.cluster_objects import ClusterObjects
 from podwire.emulator.testing.observed import Trace
 from podwire.emulator.testing.schedule import keep_schedule, read_timetable
@@ -39,7 +40,10 @@ class ClusterFaults(ClusterObjects):
         unknown name, and ``PodwireError`` if the source's node does not respond.
         """
         api = self._api.client
-        return Trace.of(await self._machines.trace(api, namespace, source, target, udp))
+        for name in (source, target):
+            check_text("trace", name, "pass one name")
+        with python_remedies():
+            return Trace.of(await self._machines.trace(api, namespace, source, target, udp))
 
     @block
     def capture(
@@ -50,7 +54,8 @@ class ClusterFaults(ClusterObjects):
         ``where`` is a node, or a pod in ``namespace``, and ``interface`` is one of its interfaces.
         The block receives a list of ``CapturedPacket``, which is complete after the block exits.
 
-        Raises ``ApiError`` if the pod does not exist, and ``UsageError`` for an unknown interface.
+        Raises ``ApiError`` if the pod does not exist, ``UsageError`` for an unknown interface, and
+        ``PodwireError`` if the node has crashed, hangs or is powered off.
         """
         return self._machines.capture(self._api.client, namespace, where, interface)
 
@@ -105,18 +110,23 @@ class ClusterFaults(ClusterObjects):
         blocks add up.
 
         Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
-        set.
+        set.  ``reorder`` needs ``delay`` or ``jitter``: alone it is rejected, and beside other
+        settings it causes a ``RuntimeWarning``.
         """
         impairment = Impairment(
             loss, "", delay, jitter, rate, duplicate, reorder, corrupt, port, mtu
         )
         check_impairment(impairment)
+        if warning := ineffective_setting(impairment):
+            warnings.warn(warning, RuntimeWarning, stacklevel=3)
         return self._link_fault(near, far, impairment, one_way, namespace)
 
     @contextlib.asynccontextmanager
     async def _link_fault(
         self, near: str, far: str | None, impairment: Impairment, one_way: bool, namespace: str
     ) -> AsyncGenerator[None]:
+        for side in (near,) if far is None else (near, far):
+            check_text("link", side, "separate several names with commas: 'node-0,node-1'")
         injector = await self._machines.injector(self._api.client)
         link = await injector.plan_link(near, far, impairment, one_way=one_way, namespace=namespace)
         async with self._during(injector, [link]):
@@ -126,6 +136,7 @@ class ClusterFaults(ClusterObjects):
     async def _process_fault(
         self, name: str, kind: str, delay_s: float = 0
     ) -> AsyncGenerator[None]:
+        check_text(kind, name, "pass one name")
         injector = await self._machines.injector(self._api.client)
         async with self._during(injector, await injector.plan_process(name, kind, delay_s)):
             yield
@@ -192,12 +203,13 @@ class ClusterFaults(ClusterObjects):
         ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang`` and ``slow``, and may set that
         method's keyword arguments; ``delay`` and ``jitter`` are durations such as ``100ms``.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
-        lasts until the block exits.
+        lasts until the block exits.  A fault that follows another on the same target begins when
+        that one has been healed, which can be later than ``at``.
 
-        Raises ``UsageError`` for an invalid entry.  If a fault cannot be injected, the block is
-        cancelled and raises that error.
+        Raises ``UsageError`` for an invalid entry, or if two faults of one machine overlap.  If a
+        fault cannot be injected, the block is cancelled and raises that error.
         """
-        return keep_schedule(self, read_timetable(timetable))
+        return keep_schedule(self, read_timetable(timetable), self._machines.node_name)
 
     @fault
     @contextlib.asynccontextmanager

@@ -92,14 +92,17 @@ class ClusterLife:
         self.has_dns = dns and (file is None or not _disables_dns(file))
         # Whether programs can resolve names.
         self._dns_answers = False
+        self._is_stopping = False
         self._connection: Connection | None = None
 
     async def __aenter__(self) -> Self:
         """Start the cluster; raise ``PodwireError`` if it fails to start."""
+        self._is_stopping = False
         await self._machines.start()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
+        self._is_stopping = True
         connection, self._connection = self._connection, None
         try:
             if connection is not None:
@@ -124,6 +127,7 @@ class ClusterLife:
         Raises ``UsageError`` for invalid settings or virtual time, and ``PodwireError`` if the
         cluster fails to start.
         """
+        self._is_stopping = False
         self._processes().start_now(outlive=outlive)
         return self
 
@@ -147,6 +151,7 @@ class ClusterLife:
 
         Raises ``UsageError`` in virtual time.
         """
+        self._is_stopping = True
         self._processes().begin_to_stop()
 
     def stop(self) -> None:
@@ -154,6 +159,7 @@ class ClusterLife:
 
         Raises ``UsageError`` in virtual time.
         """
+        self._is_stopping = True
         self._processes().stop_now()
 
     def _processes(self) -> Processes:
@@ -173,7 +179,7 @@ class ClusterLife:
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The names of the nodes; raises ``UsageError`` if the cluster is not running."""
+        """The host names of the nodes; raises ``UsageError`` if the cluster is not running."""
         return self._machines.nodes
 
     @property

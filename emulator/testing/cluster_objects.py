@@ -6,8 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.client.resource import SERVICES
+from podwire.emulator.kube.client.resource import NODES, SERVICES
 from podwire.emulator.testing.advice import advised, state_of_pods
+from podwire.emulator.testing.blocks import check_text
 from podwire.emulator.testing.cluster_life import ClusterLife
 from podwire.emulator.testing.objects import read_manifest
 from podwire.emulator.testing.waiting import describe_state, parse_condition
@@ -111,7 +112,7 @@ class ClusterObjects(ClusterLife):
     async def _until_service_is_served(self, namespace: str, name: str, timeout_s: float) -> Object:
         client = self._api.client
         missing = f"service/{name}: not all nodes forward its traffic to a pod"
-        advice = f"check 'kubectl get service,endpoints {name}'"
+        advice = f"check cluster.get('service/{name}') and cluster.get('endpoints/{name}')"
         async with time_limit(timeout_s, missing, advice):
             found = await until(client, SERVICES, namespace, bool, name=name)
             await until_served(client, self._machines, namespace, name)
@@ -122,6 +123,7 @@ class ClusterObjects(ClusterLife):
         if not slash:
             raise UsageError(f"{name!r}: expected KIND/NAME, such as deployment/web")
         resource = (await self._api.kind(kind)).resource
+        key = self._machines.node_name(key) if resource == NODES else key
         return resource, namespace if resource.namespaced else "", key
 
     async def exec(
@@ -139,9 +141,12 @@ class ClusterObjects(ClusterLife):
         ``container`` selects a container of the pod.
 
         A non-zero exit code is not an error.  Raises ``ApiError`` if the pod does not exist, and
-        ``PodwireError`` if the command cannot be started.
+        ``PodwireError`` if the command cannot be started, for example because the node has
+        crashed, hangs or is powered off.
         """
-        if where in (*self.nodes, *self.clients):
+        for word in (where, *argv):
+            check_text("exec", word, "pass each word as a separate argument")
+        if self._machines.find(where) is not None:
             return await self._machines.run_on_node(where, argv, stdin)
         api = self._api.client
         async with advised(self._api, namespace):

@@ -131,7 +131,7 @@ class ClusterPrograms(ClusterObjects):
         client = self._api.client
         address = (await client.get(PODS, namespace, name))["status"]["podIP"]
         missing = f"service/{name}: not all nodes forward its traffic to pod/{name}"
-        advice = f"'podwire status --name {self.name}' shows nodes and faults"
+        advice = "cluster.topology() shows nodes and faults"
         async with time_limit(TIMEOUT_S, missing, advice):
             await until_served(client, self._machines, namespace, name, address)
 
@@ -234,6 +234,7 @@ class ClusterPrograms(ClusterObjects):
             self._dns_answers = True
         async with advised(self._api, namespace):
             if node:
+                node = self._machines.node_name(node)
                 await self._api.client.get(NODES, "", node)  # raises if there is none
             await self._api.client.create(PODS, program_pod(name, namespace, labels, node))
         try:
@@ -246,7 +247,7 @@ class ClusterPrograms(ClusterObjects):
     async def _until_dns(self) -> None:
         """Wait for cluster DNS, which starts when the cluster is up already."""
         missing = "cluster DNS did not become available on all nodes"
-        advice = "check 'kubectl -n kube-system get pods', or use Cluster(dns=False)"
+        advice = "check the pods in the namespace kube-system, or use Cluster(dns=False)"
         async with time_limit(TIMEOUT_S, missing, advice):
             await until_served(self._api.client, self._machines, DNS_NAMESPACE, DNS_SERVICE)
 

@@ -63,7 +63,8 @@ class SyncCluster:
     Methods raise ``UsageError`` outside the ``with`` block.
 
     ``cluster`` wraps a running ``Cluster``, such as a fixture's.  The ``with`` block then only
-    connects to that cluster, and neither starts nor stops it.
+    connects to that cluster, and neither starts nor stops it.  Passing other arguments with it
+    raises ``UsageError``.
     """
 
     def __init__(
@@ -81,6 +82,13 @@ class SyncCluster:
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""
+        settings = (file, nodes, network, name, era, clients, zones)
+        is_configured = any(each is not None for each in settings) or rbac or not dns
+        if cluster is not None and is_configured:
+            raise UsageError(
+                "SyncCluster(cluster=…) wraps a running cluster and takes no other arguments; "
+                "pass them to that Cluster"
+            )
         self._is_own = cluster is None
         self._cluster = cluster or Cluster(
             file,
@@ -96,6 +104,7 @@ class SyncCluster:
         self._loop: asyncio.AbstractEventLoop  # made when the thread starts
         self._thread = threading.Thread(target=self._run_loop, name="podwire", daemon=True)
         self._stack = contextlib.ExitStack()
+        self._has_exited = False
 
     def _run_loop(self) -> None:
         asyncio.set_event_loop(self._loop)
@@ -144,6 +153,7 @@ class SyncCluster:
         return self
 
     def __exit__(self, *exc: object) -> None:
+        self._has_exited = True
         self._stack.close()
 
     @property
@@ -174,10 +184,10 @@ class SyncCluster:
         """Yield a snapshot, then wait for each change of the topology; see ``Cluster.events``."""
         stream = self._cluster.events()
         try:
-            while True:
-                yield self._do(_next(stream))
+            while not self._has_exited and (event := self._do(_next(stream))) is not None:
+                yield event
         finally:
-            if self._thread.is_alive():
+            if self._thread.is_alive() and not self._has_exited:
                 self._do(_close(stream))
 
     def apply(self, manifest: Manifest, *, namespace: str = "default") -> list[Object]:
@@ -337,8 +347,8 @@ class SyncCluster:
         return self._within(lambda: self._cluster.mtu(node, size, interface=interface))
 
 
-async def _next(stream: AsyncGenerator[T]) -> T:
-    return await anext(stream)
+async def _next(stream: AsyncGenerator[T]) -> T | None:
+    return await anext(stream, None)
 
 
 async def _close(stream: AsyncGenerator[T]) -> None:

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import re
+import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.faults.link import add_sides, inject
 from podwire.emulator.cli.running_cluster import run_async
-from podwire.emulator.cluster.faults.injector import MAX_MTU, MIN_MTU, check_impairment
+from podwire.emulator.cluster.faults.injector import (
+    MAX_MTU,
+    MIN_MTU,
+    check_impairment,
+    ineffective_setting,
+)
 from podwire.emulator.net.faults import Impairment
 
 if TYPE_CHECKING:
@@ -84,6 +90,8 @@ def _impairment(args: argparse.Namespace) -> Impairment:
         **{name: getattr(args, name) for name in _PERCENTAGES},
     )
     check_impairment(impairment, "--")
+    if warning := ineffective_setting(impairment, "--"):
+        print(f"warning: {warning}", file=sys.stderr)
     return impairment
 
 

@@ -295,8 +295,8 @@ CLUSTER_DOMAINS: Final = ("", "svc", "svc.cluster.local")
 
 async def _source(client: RestClient, status: ClusterStatus, name: str, namespace: str) -> Source:
     for node in machines_of(status):
-        if node["name"] == name:
-            return Source(name, name, node["ip"])
+        if name and name in (node["name"], node.get("node_name")):
+            return Source(name, node["name"], node["ip"])
     name = await find_pod(client, name, namespace)
     pod = await _get(client, PODS, name, namespace)
     if pod is None:
@@ -328,7 +328,7 @@ async def _target(
         parse_ip(name)
         return Target(label, name, port)
     for node in machines_of(status):
-        if node["name"] == name:
+        if name and name in (node["name"], node.get("node_name")):
             return Target(label, node["ip"], port)
     kind = kind_called(name)
     if kind == SERVICES:

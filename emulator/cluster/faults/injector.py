@@ -80,6 +80,37 @@ def check_impairment(impairment: Impairment, prefix: str = "") -> None:
         names = ("loss", "delay", "jitter", "rate", "duplicate", "reorder", "corrupt")
         listed = ", ".join(prefix + name for name in names)
         raise UsageError(f"impair needs at least one of {listed} or {prefix}mtu")
+    if not any(value for field, value in settings.items() if field not in ("port", "reorder")):
+        raise UsageError(ineffective_setting(impairment, prefix))
+
+
+def ineffective_setting(impairment: Impairment, prefix: str = "") -> str:
+    """Return a warning about a setting that has no effect, or "".
+
+    netem rejects reordering without a delay, but release 0.2.0 documented it beside other settings.
+    """
+    if not impairment.reorder or impairment.delay_s or impairment.jitter_s:
+        return ""
+    return f"{prefix}reorder has no effect without {prefix}delay: reordered packets skip the delay"
+
+
+def is_program(name: str) -> bool:
+    """Return whether a name has the form of a program's, such as ``node-1/kube-proxy``."""
+    return name == DNS or name.rpartition("/")[2] == KUBE_PROXY
+
+
+def check_process_fault(name: str, kind: str, delay_s: float) -> None:
+    """Raise UsageError for a fault of a machine or program that is invalid in any cluster."""
+    if isinstance(delay_s, bool) or not isinstance(delay_s, int | float):
+        raise UsageError(f"{kind}: the delay must be a number of seconds, got {delay_s!r}")
+    if kind == SLOW and not 0 < delay_s <= MAX_DELAY_S:
+        raise UsageError(
+            f"slow: the delay must be more than 0 s and at most 60 s, got {delay_s:g} s"
+        )
+    if kind == POWEROFF and is_program(name):
+        raise UsageError(
+            f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for {name}"
+        )
 
 
 def _entries(status: ClusterStatus) -> list[ComponentStatus]:
@@ -107,6 +138,7 @@ class Injector:
         self._store = store
         self._processes = processes
         self._machines = [each["name"] for each in _entries(status)]
+        self._hosts = {each.get("node_name"): each["name"] for each in status["nodes"]}
         self._resolver = Resolver(self._machines, list_objects)
         self._failed = {fault.machine: fault for fault in machine_faults(_entries(status))}
 
@@ -151,7 +183,7 @@ class Injector:
         return fault
 
     async def _side(self, text: str, namespace: str, port: int) -> tuple[Target, ...]:
-        found = [await self._resolver.resolve(name, namespace, port) for name in split_names(text)]
+        found = [await self._resolver.resolve(name, namespace, port) for name in self._names(text)]
         if not found:
             raise UsageError(
                 f"link: unknown name {text!r} (available: {available(self._machines)})"
@@ -164,6 +196,13 @@ class Injector:
             )
         return tuple(dict.fromkeys(map(self._at_link, found)))
 
+    def _by_host_name(self, name: str) -> str:
+        """Replace the name of a Node object, such as an address, by its machine's name."""
+        return "/".join(part and self._hosts.get(part, part) for part in name.split("/"))
+
+    def _names(self, text: str) -> list[str]:
+        return [*map(self._by_host_name, split_names(text))]
+
     def _at_link(self, target: Target) -> Target:
         is_machine = target.kind == MACHINE
         return Target(MACHINE, host_of(self._status, target.name)) if is_machine else target
@@ -172,10 +211,8 @@ class Injector:
         self, name: str, kind: str, delay_s: float = 0
     ) -> tuple[ProcessFault, ...]:
         """Return the faults that let a machine or program fail; raises UsageError."""
-        if kind == SLOW and not 0 < delay_s <= MAX_DELAY_S:
-            raise UsageError(
-                f"slow: the delay must be more than 0 s and at most 60 s, got {delay_s:g} s"
-            )
+        check_process_fault(name, kind, delay_s)
+        name = self._by_host_name(name)
         if name in self._machines:
             return (ProcessFault(kind, name, delay_s=delay_s),)
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
@@ -183,11 +220,6 @@ class Injector:
         if name not in places:
             known = available([*self._machines, KUBE_PROXY, DNS])
             raise UsageError(f"{kind}: unknown name {name!r} (available: {known})")
-        if kind == POWEROFF:
-            raise UsageError(
-                f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for "
-                f"{name}"
-            )
         if name == DNS and not await self._resolver.exists(DNS_PODS):
             raise UsageError(f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'")
         program = name.rpartition("/")[2]
@@ -209,7 +241,7 @@ class Injector:
 
         def side(text: str) -> set[Target]:
             found: set[Target] = set()
-            for name in split_names(text) or [text]:
+            for name in self._names(text) or [text]:
                 meant = {each for each in readings(name, namespace) if each in targets}
                 if name in known:
                     meant.add(self._at_link(Target(MACHINE, name)))
@@ -219,7 +251,7 @@ class Injector:
                 found |= meant
             return found
 
-        one, names = side(near), {*split_names(near)}
+        one, names = side(near), {*self._names(near)}
         if far is None:
             return (
                 *(link for link in links if not one.isdisjoint(link.targets)),

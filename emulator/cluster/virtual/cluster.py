@@ -156,5 +156,8 @@ async def until_ready(world: World, components: Collection[Component]) -> None:
         late = ", ".join(each.name for each in components if not each.is_ready)
         raise PodwireError(f"not ready: {late}; {error}") from None
     for each in components:
-        if each.error is not None:
-            raise PodwireError(f"{each.name} failed to start: {each.error!r}") from each.error
+        if (cause := each.error) is not None:
+            while isinstance(cause, BaseExceptionGroup):
+                cause = cause.exceptions[0]
+            kind = "" if isinstance(cause, PodwireError) else f"{type(cause).__name__}: "
+            raise PodwireError(f"{each.name} failed to start: {kind}{cause}") from cause

@@ -18,6 +18,7 @@ from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.responses import status_error
+from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.testing.capturing import capture
 from podwire.emulator.testing.commands import run_in_pod, run_on_node
 
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.rest import RestClient
     from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
     from podwire.emulator.testing.observed import CapturedPacket, Completed
@@ -97,14 +99,41 @@ class Machines(ABC):
         """The names of the nodes."""
         return tuple(node["name"] for node in self.initial_status["nodes"])
 
-    def machine(self, name: str) -> ComponentStatus:
+    def find(self, name: str) -> ComponentStatus | None:
         """Return a node or client by its host name or by the name of its Node object."""
-        machines = machines_of(self.initial_status)
-        for each in machines:
+        for each in machines_of(self.initial_status):
             if name and name in (each["name"], each.get("node_name")):
                 return each
-        available = ", ".join(each["name"] for each in machines)
+        return None
+
+    def machine(self, name: str) -> ComponentStatus:
+        """Like ``find``, but raise PodwireError for an unknown name."""
+        if (found := self.find(name)) is not None:
+            return found
+        available = ", ".join(each["name"] for each in machines_of(self.initial_status))
         raise PodwireError(f"unknown node {name!r} (available: {available})")
+
+    def node_name(self, name: str) -> str:
+        """Return the name of a machine's Node object; any other name is returned unchanged."""
+        found = self.find(name)
+        return name if found is None else found.get("node_name") or name
+
+    async def check_working(self, name: str) -> None:
+        """Raise PodwireError if a machine has a fault that keeps it from responding."""
+        status = await self.status()
+        for each in (*machines_of(status), status["controlplane"]):
+            if name and name in (each["name"], each.get("node_name")) and each.get("fault"):
+                raise PodwireError(
+                    f"{ProcessFault(each['fault'], each['name'])}: it does not respond until the "
+                    f"{each['fault']}() fault ends"
+                )
+
+    async def reachable_pod(self, api: RestClient, namespace: str, name: str) -> Object:
+        """Return a pod; raise PodwireError if the control plane or its node has failed."""
+        await self.check_working("controlplane")
+        pod = await api.get(PODS, namespace, name)
+        await self.check_working(pod["spec"].get("nodeName") or "")
+        return pod
 
     def connect(self, name: str) -> NodeClient:
         """Return a control client of a machine, to use with ``async with``."""
@@ -125,6 +154,7 @@ class Machines(ABC):
 
     async def run_on_node(self, node: str, argv: Sequence[str], stdin: str = "") -> Completed:
         """Run a command on a node or client."""
+        await self.check_working(node)
         async with self.connect(node) as client:
             return await run_on_node(client, argv, stdin=stdin)
 
@@ -138,12 +168,14 @@ class Machines(ABC):
         stdin: str,
     ) -> Completed:
         """Run a command in a container, the first by default."""
+        await self.reachable_pod(api, namespace, pod)
         return await run_in_pod(api, namespace, pod, argv, container=container, stdin=stdin)
 
     async def logs(
         self, api: RestClient, namespace: str, pod: str, container: str, previous: bool
     ) -> str:
         """Return a container's log."""
+        await self.reachable_pod(api, namespace, pod)
         query = {"container": container, "previous": "true" if previous else ""}
         params = {name: value for name, value in query.items() if value}
         response = await api.raw("GET", PODS.path(namespace, pod, "log"), params=params)
@@ -156,10 +188,11 @@ class Machines(ABC):
         self, api: RestClient, namespace: str, where: str, interface: str
     ) -> AsyncGenerator[list[CapturedPacket]]:
         """Collect the packets of a machine or pod."""
-        if any(where == each["name"] for each in machines_of(self.initial_status)):
+        if self.find(where) is not None:
+            await self.check_working(where)
             node, address = where, self.machine(where)["ip"]
         else:
-            pod = await api.get(PODS, namespace, where)
+            pod = await self.reachable_pod(api, namespace, where)
             node, address = pod["spec"].get("nodeName") or "", pod["status"]["podIP"]
         async with self.connect(node) as client, capture(client, address, interface) as packets:
             yield packets
@@ -168,6 +201,7 @@ class Machines(ABC):
         self, api: RestClient, namespace: str, source: str, target: str, udp: bool
     ) -> Traced:
         """Send a probe and follow it through the nodes."""
+        await self.check_working(source)
         status, injector = await self.status(), await self.injector(api)
         return await trace(
             api,

@@ -13,11 +13,10 @@ from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.stored import holds_user_data
 from podwire.emulator.kube.client.config import KubeConfig
-from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.aio.remote_network import RemoteNetwork
 from podwire.emulator.testing.backends.leftovers import remove_leftovers
-from podwire.emulator.testing.backends.machines import Machines
+from podwire.emulator.testing.backends.machines import Machines, not_running
 from podwire.emulator.testing.backends.process import (
     begin_podwire,
     complete,
@@ -140,6 +139,8 @@ class Processes(Machines):
 
     async def status(self) -> ClusterStatus:
         """See ``Machines``."""
+        if self._initial is None:
+            raise not_running()
         return await fetch_status(self._name)
 
     @property
@@ -155,7 +156,7 @@ class Processes(Machines):
         """See ``Machines``."""
 
         async def find() -> str:
-            found = await api.get(PODS, namespace, pod)
+            found = await self.reachable_pod(api, namespace, pod)
             return str(self.machine(found["spec"].get("nodeName") or "")["control"])
 
         return RemoteNetwork(find, f"{namespace}/{pod}")

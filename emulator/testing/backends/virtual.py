@@ -1,6 +1,7 @@
 """The backend for virtual time: simulated hosts on the test's own event loop.
 
-Commands, logs and sockets of pods use the containers directly, so they work during any fault.
+Commands, logs and sockets of pods use the containers directly, so they work during any fault
+except one of their node.
 """
 
 from __future__ import annotations
@@ -13,7 +14,6 @@ from podwire.agents.kubelet.logs import LogOptions, read_log
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
-from podwire.emulator.kube.client.resource import PODS
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
@@ -84,6 +84,11 @@ class Simulated(Machines):
         """See ``Machines``."""
         return self._known().status()
 
+    async def check_working(self, name: str) -> None:
+        """See ``Machines``; it builds the status document only while a machine has failed."""
+        if self._known().failed.active:
+            await super().check_working(name)
+
     def client(self) -> RestClient:
         """See ``Machines``."""
         return self._known().make_client()
@@ -94,12 +99,13 @@ class Simulated(Machines):
 
     async def container(self, api: RestClient, namespace: str, pod: str, name: str) -> Container:
         """A running container of a pod, the first by default; raises PodwireError."""
-        workers = [each for node in self._known().nodes if (each := _worker(node, namespace, pod))]
-        worker = workers[0] if len(workers) == 1 else None
-        if worker is None:  # otherwise no API server is needed
-            found = await api.get(PODS, namespace, pod)
-            node = self._node(found["spec"].get("nodeName") or "")
-            worker = _worker(node, namespace, pod)
+        nodes = [node for node in self._known().nodes if _worker(node, namespace, pod)]
+        if len(nodes) == 1:  # no API server is needed
+            await self.check_working(nodes[0].name)
+        else:
+            found = await self.reachable_pod(api, namespace, pod)
+            nodes = [self._node(found["spec"].get("nodeName") or "")]
+        worker = _worker(nodes[0], namespace, pod)
         containers = {} if worker is None else worker.containers
         container = containers.get(name) if name else next(iter(containers.values()), None)
         if container is None:
@@ -133,7 +139,7 @@ class Simulated(Machines):
         self, api: RestClient, namespace: str, pod: str, container: str, previous: bool
     ) -> str:
         """See ``Machines``."""
-        found = await api.get(PODS, namespace, pod)
+        found = await self.reachable_pod(api, namespace, pod)
         node = self._node(found["spec"].get("nodeName") or "")
         worker = _worker(node, namespace, pod)
         name = container or found["spec"]["containers"][0]["name"]

@@ -59,7 +59,7 @@ def _load(entry: EntryPoint) -> Image:
     try:
         image = entry.load()
         if not isinstance(image, Image):
-            raise PodwireError(f"expected an Image, found {type(image).__name__}")
+            raise PodwireError(f"expected a podwire.images.Image, found {type(image).__name__}")
         image.check()
     except PodwireError as error:
         raise PodwireError(f"{entry.value}: {error}") from None

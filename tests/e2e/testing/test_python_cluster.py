@@ -229,6 +229,10 @@ async def test_servers_and_programs_are_down_or_slow(running: Cluster) -> None:
             await running.apply(SETTINGS.replace("EUR", "USD"))
             trace = await running.trace("client", "web:80")
             assert "etcd is slow: it pauses for 0.2 s at a time" in str(trace)
+        async with asyncio.timeout(30), running.hang("node-1"):
+            for where in ("node-1", "client"):
+                with pytest.raises(PodwireError, match="node-1 hangs"):
+                    await running.exec(where, "hostname")
         async with running.slow("node-1", delay=0.2):
             await running.exec("node-1", "hostname")
     await running.delete("configmap/settings")

@@ -127,7 +127,7 @@ def foreign(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     [
         ("broken", "foreign_broken:Network: ModuleNotFoundError: No module named 'no_such_module'"),
         ("missing", "foreign_networks:Missing: AttributeError: .*'Missing'"),
-        ("stranger", r"foreign_networks:Stranger is not derived from .*pod_network\.Network"),
+        ("stranger", r"foreign_networks:Stranger is not derived from podwire\.networks\.Network"),
         ("unlike", "foreign_networks:Unlike has the name 'other', not 'unlike'"),
     ],
 )

@@ -122,7 +122,7 @@ async def test_a_broken_one_is_named_where_its_image_is_missed(
     ("value", "code", "cause"),
     [
         ("acme_x:IMAGE", "", "acme_x:IMAGE: AttributeError: module 'acme_x' has no"),
-        ("acme_x:IMAGE", "IMAGE = 'x'", "acme_x:IMAGE: expected an Image, found str"),
+        ("acme_x:IMAGE", "IMAGE = 'x'", "acme_x:IMAGE: expected a podwire.images.Image, found str"),
         ("acme_x:IMAGE", "import sys; sys.exit(3)", "acme_x:IMAGE: SystemExit: 3"),
         ("acme_x:IMAGE", "1/0", "acme_x:IMAGE: ZeroDivisionError: division by zero"),
         ("acme_x:IMAGE", image_named("Acme"), 'couldn\'t parse image name "Acme": invalid ref'),
