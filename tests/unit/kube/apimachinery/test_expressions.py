@@ -31,6 +31,8 @@ SELF: dict[str, Any] = {
     "a-b": 5,
 }
 LINES = Path(__file__).with_name("expressions.txt").read_text().splitlines()
+# Unlike that runtime, kube-apiserver checks constant regular expressions when it compiles.
+KUBERNETES_DIFFERS = {"'abc'.matches('(')": "is refused"}
 
 
 def evaluate(expression: str, budget: Budget | None = None) -> Any:
@@ -52,10 +54,14 @@ def answer(expression: str) -> str:
 
 def test_answers_are_those_of_the_official_runtime() -> None:
     found = {expression: answer(expression) for expression in LINES[::2]}
-    assert found == {
-        expression: wanted.strip()
-        for expression, wanted in zip(LINES[::2], LINES[1::2], strict=True)
-    }
+    assert (
+        found
+        == {
+            expression: wanted.strip()
+            for expression, wanted in zip(LINES[::2], LINES[1::2], strict=True)
+        }
+        | KUBERNETES_DIFFERS
+    )
 
 
 @pytest.mark.parametrize(
