@@ -40,7 +40,7 @@ def run(args: argparse.Namespace) -> int:
 async def _run(args: argparse.Namespace) -> int:
     delay_s = 0.0
     if args.verb == SLOW:
-        found = parse_duration_s(args.delay or DEFAULT_DELAY)
+        found = parse_duration_s(DEFAULT_DELAY if args.delay is None else args.delay)
         if found is None:
             raise UsageError(f"--delay must be a duration such as 500ms or 2s, got {args.delay!r}")
         delay_s = found

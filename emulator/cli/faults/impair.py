@@ -11,6 +11,7 @@ from podwire.emulator.cli.faults.link import add_sides, inject
 from podwire.emulator.cli.running_cluster import run_async
 from podwire.emulator.cluster.faults.injector import (
     MAX_MTU,
+    MAX_PORT,
     MIN_MTU,
     check_impairment,
     ineffective_setting,
@@ -63,7 +64,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--port",
         type=int,
-        default=0,
         help="affect only packets of this port; needs pods on one side (default: all packets)",
     )
 
@@ -81,11 +81,13 @@ def _impairment(args: argparse.Namespace) -> Impairment:
         )
     if args.mtu == 0:
         raise UsageError(f"--mtu must be between {MIN_MTU} and {MAX_MTU} bytes, got 0")
+    if args.port == 0:
+        raise UsageError(f"--port must be between 1 and {MAX_PORT}, got 0")
     impairment = Impairment(
         delay_s=_quantity("--delay", args.delay, _TIME, _SECONDS),
         jitter_s=_quantity("--jitter", args.jitter, _TIME, _SECONDS),
         rate=rate,
-        port=args.port,
+        port=args.port or 0,
         mtu=args.mtu or 0,
         **{name: getattr(args, name) for name in _PERCENTAGES},
     )

@@ -115,6 +115,8 @@ def test_a_cut_link_loses_packets_until_it_is_healed(cluster: Podwire) -> None:
         (("cut", "node-0", "node-0"), "node-0 is on both sides of the link"),
         (("cut", "node-0", "--loss", "0"), "--loss must be between 1 and 100 percent, got 0"),
         (("cut", "etcd", "controlplane"), "traffic between controlplane and etcd is not emulated"),
+        (("impair", "--port", "0", "--loss", "100", "node-0"), "--port must be between 1 and"),
+        (("slow", "--delay", "", "node-0"), "--delay must be a duration"),
         (("crash", "node-0", "node-9"), "unknown name 'node-9'"),
         (
             ("slow", "node-0", "--delay", "soon"),
