@@ -128,6 +128,7 @@ class Observer:
                 "name": ns.name,
                 "addresses": [format_ip(info.ip) for info in ns.addrs()],
                 "devices": [info.name for info in ns.links()],
+                "down": [name for name, device in ns.devices.items() if not device.up],
             }
             for ns in spaces
         ]

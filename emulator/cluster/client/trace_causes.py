@@ -10,13 +10,14 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.faults import impairments, machine, machine_links
 
 if TYPE_CHECKING:
-    from collections.abc import Container, Iterable, Mapping, Sequence
+    from collections.abc import Container, Iterable, Mapping, Sequence, Set
 
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Machine
 
 # How the kernel calls it when a packet waits for a MAC address.
 ASKING: Final = "asking by ARP"
+NIC: Final = "eth0"
 DEFAULT_ROUTE: Final = "0.0.0.0/0"
 _SENDER_OF_RESET: Final = re.compile(r"IP (\d+(?:\.\d+){3})\.(\d+) > \S+ Flags \[R")
 # A port may follow: 10.2.1.2.80.
@@ -62,6 +63,31 @@ def outside_the_cluster(source: Machine | None, target: str, ranges: Mapping[str
                     f"{source.name} is outside the cluster, where {what} ({ranges[key]}) are not "
                     "routed; use a Service of type NodePort or LoadBalancer"
                 )
+    return ""
+
+
+def interface_down(
+    spaces: Mapping[str, Sequence[Mapping[str, Any]]],
+    addresses: Set[str],
+    pods: Mapping[str, str],
+) -> str:
+    """Name an eth0 that is down in a pod or on a machine with one of the addresses, or return "".
+
+    ``spaces`` has each machine's network namespaces, the root first, and ``pods`` the names of pods
+    by namespace.
+    """
+    used = {
+        node: [space for space in part if not addresses.isdisjoint(space["addresses"])]
+        for node, part in spaces.items()
+    }
+    for node, part in used.items():
+        root = spaces[node][0]
+        # Traffic within one machine does not use its eth0.
+        is_local = addresses <= {ip for space in part for ip in space["addresses"]}
+        for space in (*part, root) if part else ():
+            if NIC in space.get("down", ()) and not (space is root and is_local):
+                pod = pods.get(space["name"], space["name"])
+                return f"{NIC} is down " + (f"on {node}" if space is root else f"in pod {pod}")
     return ""
 
 

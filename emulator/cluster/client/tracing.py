@@ -13,6 +13,7 @@ from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.client.trace_causes import (
     addresses_of,
     cut_link,
+    interface_down,
     missing_route,
     nobodys,
     outside_the_cluster,
@@ -197,6 +198,9 @@ async def _follow(
     cause = ""
     if not answer["ok"]:
         by_ip = {node["ip"]: silent.get(node["name"], "") for node in machines_of(status)}
+        by_node = dict(zip(nodes, spaces, strict=True))
+        # The addresses of Services belong to no interface.
+        services = await _service_addresses(client)
         cause = (
             silent_machine(steps, by_ip)
             or cut_link(steps, _owners(nodes, spaces), faults)
@@ -207,9 +211,10 @@ async def _follow(
                 end.ip,
                 status.get("pod_cidr") or "",
                 status.get("service_cidr") or "",
-                {*_owners(nodes, spaces), *await _service_addresses(client)},
+                {*_owners(nodes, spaces), *services},
             )
-            or await _missing_route(nodes, dict(zip(nodes, spaces, strict=True)), steps)
+            or interface_down(by_node, {*passed, *addresses_of(steps)} - services, pods)
+            or await _missing_route(nodes, by_node, steps)
         )
     network = status["network"]
     hidden = networks.find(network).hidden_comments if network else ""

@@ -47,6 +47,8 @@ class Namespace(TypedDict):
     name: str
     addresses: list[str]
     devices: list[str]
+    # The devices that are administratively down; nodes of earlier releases omit the key.
+    down: list[str]
 
 
 class ExecInput(TypedDict, total=False):

@@ -9,6 +9,7 @@ import pytest
 from podwire.emulator.cluster.client.trace_causes import (
     addresses_of,
     cut_link,
+    interface_down,
     missing_route,
     nobodys,
     refusing,
@@ -194,3 +195,21 @@ def test_who_refuses_is_named_by_its_own_address() -> None:
 )
 def test_an_address_that_nobody_has_is_named(ip: str, told: str) -> None:
     assert nobodys(ip, "10.2.0.0/16", "10.3.0.0/16", {"10.3.0.9"}) == told
+
+
+def test_an_interface_that_is_down_is_named_if_the_probe_needs_it() -> None:
+    def space(name: str, ip: str, *down: str) -> dict[str, Any]:
+        return {"name": name, "addresses": [ip], "down": down}
+
+    spaces = {
+        "node-0": [space("root", "172.17.4.1", "tunl0"), space("cni-1", "10.2.0.2", "eth0")],
+        "node-1": [space("root", "172.17.4.2", "eth0"), space("cni-2", "10.2.1.2")],
+    }
+    for addresses, cause in (
+        ({"172.17.4.1", "172.17.4.2"}, "eth0 is down on node-1"),
+        ({"172.17.4.1", "10.2.1.2"}, "eth0 is down on node-1"),
+        ({"172.17.4.1", "10.2.0.2"}, "eth0 is down in pod web"),
+        ({"172.17.4.2", "10.2.1.2"}, ""),
+        ({"172.17.4.1", "172.17.4.9"}, ""),
+    ):
+        assert interface_down(spaces, addresses, {"cni-1": "web"}) == cause
