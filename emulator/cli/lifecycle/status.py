@@ -158,18 +158,14 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
             print(f"cluster DNS: Service {service}{instead}")
     services = _external_services(components, topology)
-    for line in (*_network(topology, status), *services, *_lifetime(status)):
+    for line in (*_network(topology), *services, *_lifetime(status)):
         print(line)
 
 
-def _network(topology: Topology, status: ClusterStatus) -> Iterator[str]:
-    """Describe the parts of the topology that the table lacks: links and the laptop."""
+def _network(topology: Topology) -> Iterator[str]:
+    """Describe the links of the topology, which the table lacks."""
     for link in topology.links:
         yield f"latency between {', '.join(link.ends)}: {link.delay_s * 1000:g} ms each way"
-    listed = {entry["name"] for entry in status["clients"]}
-    for machine in topology.of_kind("client"):
-        if machine.name not in listed:
-            yield f"{machine.name}: {format_ip(machine.ip)}, {machine.state}"
 
 
 def _external_services(components: Iterable[ComponentStatus], topology: Topology) -> Iterator[str]:

@@ -170,7 +170,9 @@ async def node_socket(cluster: str, node: str, *, hint: str = "") -> str:
     for entry in nodes:
         if entry["name"] == node:
             await check_node(entry)
-            return str(entry["control"])
+            # The supervisor tells the laptop about nodes that were added since its last command.
+            if node != LAPTOP or entry in status["nodes"] or status["supervisor"] is None:
+                return str(entry["control"])
     if node == LAPTOP:
         if status["supervisor"] is None:
             raise UsageError("'laptop' exists only in clusters started with 'podwire up'")

@@ -22,6 +22,7 @@ from podwire.emulator.cluster.client.trace_causes import (
     silent_machine,
 )
 from podwire.emulator.cluster.client.trace_text import last_seen, render
+from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.node_messages import ProbeOutcome
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -305,7 +306,10 @@ async def _source(client: RestClient, status: ClusterStatus, name: str, namespac
     name = await find_pod(client, name, namespace)
     pod = await _get(client, PODS, name, namespace)
     if pod is None:
-        raise UsageError(f"FROM: {name!r} is neither a node nor a pod in namespace {namespace!r}")
+        raise UsageError(
+            f"FROM: {name!r} is neither a node nor a pod in namespace {namespace!r}"
+            f"{laptop_hint(name)}"
+        )
     ip = pod.get("status", {}).get("podIP")
     if not ip:
         raise UsageError(f"FROM: pod {name!r} has no address yet")
@@ -371,6 +375,7 @@ async def _target(
         return Target(label, format_ip(machines[machines[name].runs_on or name].ip), port)
     raise UsageError(
         f"TO: {name!r} is not an address, a node, or a pod or Service in namespace {namespace!r}"
+        f"{laptop_hint(name)}"
     )
 
 

@@ -74,6 +74,11 @@ def available(names: Collection[str]) -> str:
     return ", ".join([*names][:MAX_SHOWN]) + more
 
 
+def laptop_hint(name: str) -> str:
+    """Return how to start the laptop if this unknown name means it, otherwise ""."""
+    return "; start the laptop with 'podwire exec laptop -- true'" if name == "laptop" else ""
+
+
 class Resolver:
     """Looks up names in one cluster; only names that are not machines need the API server."""
 
@@ -167,7 +172,9 @@ class Resolver:
             hint = f"; did you mean pod {available(like)}{f', or {same[0]}' if same else ''}?"
         else:
             known = [*self._machines, *(_qualified(*pod) for pod in pods), *groups]
-            hint = f"; did you mean {same[0]}?" if same else _suggest(name, known)
+            hint = (
+                f"; did you mean {same[0]}?" if same else laptop_hint(name) or _suggest(name, known)
+            )
         return f"unknown name {name!r} (available: {available(self._machines)}){hint}"
 
     async def _names(self, kind: str) -> list[str]:

@@ -474,10 +474,11 @@ class Supervisor:
             self._changed.clear()
             await self._changed.wait()
 
-    def _observe(self) -> Topology:
+    def _with_laptop(self) -> ClusterPlan:
         plan = self.plan
-        if self.laptop is not None:
-            plan = replace(plan, nodes=(*plan.nodes, self.laptop))
+        return plan if self.laptop is None else replace(plan, nodes=(*plan.nodes, self.laptop))
+
+    def _observe(self) -> Topology:
         states: dict[str, State] = {}
         faults = [*self.faults.active]
         for name, component in self.components.items():
@@ -487,10 +488,9 @@ class Supervisor:
                 states[name] = "crashed" if name in self._restarts else "starting"
             if component.injected is not None:
                 faults.append(ActiveFault(component.injected))
-        return with_state(plan.topology, states, faults)
+        return with_state(self._with_laptop().topology, states, faults)
 
     def status(self) -> ClusterStatus:
         """The document that ``podwire status -o json`` prints."""
-        return status_document(
-            self.plan, self.components, self.topology.current(), self._lifetime, is_up=self._up
-        )
+        plan, topology = self._with_laptop(), self.topology.current()
+        return status_document(plan, self.components, topology, self._lifetime, is_up=self._up)

@@ -36,6 +36,17 @@ def test_the_laptop_reaches_nodes_and_the_api_server(cluster: Podwire) -> None:
     assert "this cluster already has a laptop; choose another name" in refused.err
 
 
+def test_the_laptop_is_a_client_for_traces_and_faults(cluster: Podwire) -> None:
+    cluster.node("laptop", "true")
+    assert [client["name"] for client in cluster.status()["clients"]] == ["laptop"]
+    cluster.podwire("cut", "laptop", "node-0")
+    try:
+        assert "is cut" in cluster.podwire("trace", "laptop", "node-0", check=False).out
+        cluster.podwire("trace", "--timeout", "30", "laptop", "node-1")
+    finally:
+        cluster.podwire("heal", "laptop")
+
+
 # What changes nothing, or is refused.
 SAME_WORDS = (
     "get deployments,services",

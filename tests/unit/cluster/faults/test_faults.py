@@ -188,6 +188,7 @@ async def test_a_target_is_planned_and_healed_by_its_name(
         ("client", "pod/client", 0, "on both sides"),
         ("node-0", "node-1", 80, "only for links between pods"),
         ("etcd", "controlplane", 0, "not emulated"),
+        ("laptop", "node-0", 0, "start the laptop with"),
         (",", None, 0, "unknown name ','"),
     ],
 )
