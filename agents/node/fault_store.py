@@ -76,6 +76,7 @@ async def broadcast(
 async def distribute(store: FaultStore, silent: Collection[str] = ()) -> None:
     """Send the stored faults to all receivers, and then each node's matching pods."""
     version, faults = store.read()
-    reports = await broadcast(store, faults_message(version, faults), silent=silent)
+    message = faults_message(version, faults)
     if pod_links(faults):
-        await broadcast(store, {"reports": reports}, silent=silent)
+        message["reports"] = await broadcast(store, {**message, "preliminary": True}, silent=silent)
+    await broadcast(store, message, silent=silent)

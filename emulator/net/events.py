@@ -92,8 +92,8 @@ class FaultRetargeted:
     fault: ActiveFault
 
     def __str__(self) -> str:
-        pods = ", ".join(name for name, _ in self.fault.pods) or "no pod"
-        return f"fault retargeted to {pods}: {self.fault}"
+        pods = ", ".join(name for name, _ in self.fault.pods) or "none"
+        return f"fault retargeted: {self.fault} (pods: {pods})"
 
 
 @dataclass(frozen=True, slots=True)

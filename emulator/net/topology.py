@@ -176,20 +176,25 @@ class ActiveFault:
     """A fault, and the pods that it currently affects as pairs of name and address.
 
     ``fault`` is a ``LinkFault`` or a ``ProcessFault``; ``str()`` describes it.
+    ``unmatched`` names its targets that currently have no running pod.
     """
 
     fault: Fault
     pods: tuple[tuple[str, str], ...] = ()
+    unmatched: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        return str(self.fault)
+        note = f"; no running pod matches {', '.join(self.unmatched)}" if self.unmatched else ""
+        return f"{self.fault}{note}"
 
     def to_json(self) -> dict[str, Any]:
-        return {"description": str(self), **to_json(self.fault, self.pods)}
+        unmatched = {"unmatched": [*self.unmatched]} if self.unmatched else {}
+        return {"description": str(self), **to_json(self.fault, self.pods), **unmatched}
 
     @classmethod
     def from_json(cls, value: Mapping[str, Any]) -> ActiveFault:
-        return cls(from_json([value])[0], tuple((name, ip) for name, ip in value["pods"]))
+        pods = tuple((name, ip) for name, ip in value["pods"])
+        return cls(from_json([value])[0], pods, tuple(value.get("unmatched", ())))
 
 
 @dataclass(frozen=True)

@@ -132,6 +132,11 @@ class FaultState:
             if known is None or report.version >= known.version:
                 self.reports[report.name] = report
 
+    def observe(self, message: FaultMessage) -> None:
+        """Like ``merge``, for a publisher of events: a new fault appears together with its pods."""
+        if not message.get("preliminary"):
+            self.merge(message)
+
     def members(self) -> dict[str, Member]:
         """Return the members of all machines, by address."""
         reports = sorted(self.reports.values(), key=lambda report: report.version)
@@ -156,6 +161,7 @@ class FaultState:
     def active(self) -> tuple[ActiveFault, ...]:
         """The faults, each with the pods that it affects."""
         members = sorted(self.members().values(), key=lambda member: member.pod)
+        matched = {target for member in members for target in member.targets}
         found = []
         for fault in self.faults:
             targets = [each for link in pod_links([fault]) for each in link.targets]
@@ -166,5 +172,8 @@ class FaultState:
                 for member in members
                 if target in member.targets
             )
-            found.append(ActiveFault(fault, tuple(pods)))
+            # Without any report, it is unknown which pods match.
+            named = targets if self.reports and isinstance(fault, LinkFault) else ()
+            unmatched = (str(t) for t in named if t.kind != MACHINE and t not in matched)
+            found.append(ActiveFault(fault, tuple(pods), tuple(dict.fromkeys(unmatched))))
         return tuple(found)

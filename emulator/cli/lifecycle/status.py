@@ -22,8 +22,8 @@ from podwire.emulator.cluster.state.sockets import ETCD_SOCKET
 from podwire.emulator.kube.apimachinery.times import human_duration
 from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import from_json, machine_faults, to_json
-from podwire.emulator.net.topology import Topology
+from podwire.emulator.net.faults import machine_faults, to_json
+from podwire.emulator.net.topology import ActiveFault, Topology
 
 if TYPE_CHECKING:
     import argparse
@@ -103,6 +103,9 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
     status["faults"] = disk_faults(status["directory"])
     active = await active_faults(status)
     status["cuts"] = [to_json(each.fault, each.pods) for each in active]
+    for value, each in zip(status["cuts"], active, strict=True):
+        if each.unmatched:
+            value["unmatched"] = [*each.unmatched]
     if status["supervisor"] is None:
         status["topology"]["faults"] = [each.to_json() for each in active]
     return status
@@ -145,7 +148,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
     console = Console(width=width, markup=False, highlight=False, emoji=False)
     console.print(table)
     faults = [fault.with_remedy() for fault in machine_faults(components)]
-    faults += [f"{fault} (podwire heal)" for fault in from_json(status["cuts"])]
+    faults += [f"{fault} (podwire heal)" for fault in map(ActiveFault.from_json, status["cuts"])]
     faults += [
         f"{entry['name']}: {text}" for entry in components for text in entry.get("faults", ())
     ]

@@ -425,7 +425,7 @@ class Supervisor:
 
     async def _set_faults(self, call: Call) -> list[PodReport]:
         """Take note of the faults of links and programs; the nodes apply them."""
-        self.faults.merge(call.param("message", dict))
+        self.faults.observe(call.param("message", dict))
         self.topology.update()
         return []
 

@@ -52,7 +52,7 @@ class VirtualSupervisor:
         await self._server.close()
 
     async def _set_faults(self, call: Call) -> list[Any]:
-        self._faults.merge(call.param("message", dict))
+        self._faults.observe(call.param("message", dict))
         self.topology.update()
         return []
 

@@ -166,3 +166,5 @@ class FaultMessage(TypedDict, total=False):
     version: float
     faults: list[dict[str, object]]
     reports: list[PodReport]
+    # The same faults follow in a second message, with the reports that this one causes.
+    preliminary: bool

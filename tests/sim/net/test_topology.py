@@ -128,3 +128,18 @@ async def test_events_report_faults_and_states(podwire_cluster: Cluster) -> None
         await until(events.FaultRemoved)
     assert isinstance(seen[0], events.Snapshot)
     assert functools.reduce(events.apply, seen, seen[0].topology) == await cluster.topology()
+
+
+@pytest.mark.podwire(time="virtual", nodes=1, clients=1, dns=False)
+async def test_a_fault_is_retargeted_only_when_its_pods_change(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await cluster.apply(WEB)
+    await cluster.wait("daemonset/web")
+    async with contextlib.aclosing(cluster.events()) as stream:
+        await anext(stream)
+        async with cluster.cut("client-0", "daemonset/web"):
+            added = await anext(stream)
+            assert isinstance(added, events.FaultAdded)
+            assert (len(added.fault.pods), added.fault.unmatched) == (1, ())
+            await cluster.exec("node-0", "kubectl", "delete", "daemonset/web")
+            assert "no running pod matches daemonset/web" in str(await anext(stream))
