@@ -40,7 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-i", "--stdin", action="store_true", help="pass standard input to the command"
     )
-    parser.add_argument("node", metavar="NODE", help="the node that runs the command")
+    parser.add_argument("node", metavar="NODE", help="the node or client that runs the command")
     parser.add_argument("argv", metavar="CMD", nargs="+", help="the command and its arguments")
 
 

@@ -47,12 +47,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-v", "--verbose", action="store_true", help="show every rule and all packet fields"
     )
-    parser.add_argument("source", metavar="FROM", help="the node or pod that sends the probe")
+    parser.add_argument(
+        "source", metavar="FROM", help="the node, client or pod that sends the probe"
+    )
     parser.add_argument(
         "target",
         metavar="TO[:PORT]",
-        help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, a node, or "
-        "etcd; without a port, the probe is a ping",
+        help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, a node, a "
+        "client, or etcd; without a port, the probe is a ping",
     )
 
 

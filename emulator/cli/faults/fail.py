@@ -28,8 +28,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "nodes",
         metavar="NODE",
         nargs="+",
-        help="nodes, 'controlplane' or 'etcd'; except for poweroff, also the programs 'dns', "
-        "'kube-proxy' and 'NODE/kube-proxy'",
+        help="nodes, clients, 'controlplane' or 'etcd'; except for poweroff, also the programs "
+        "'dns', 'kube-proxy' and 'NODE/kube-proxy'",
     )
 
 

@@ -9,7 +9,13 @@ from typing import TYPE_CHECKING, Final, Protocol
 from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import broadcast, distribute
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.faults.targets import Resolver, available, readings, split_names
+from podwire.emulator.cluster.faults.targets import (
+    Resolver,
+    available,
+    laptop_hint,
+    readings,
+    split_names,
+)
 from podwire.emulator.net.faults import (
     DNS,
     DNS_PODS,
@@ -22,6 +28,7 @@ from podwire.emulator.net.faults import (
     ProcessFault,
     Target,
     machine_faults,
+    machines,
     pod_links,
 )
 
@@ -139,7 +146,11 @@ class Injector:
         self._processes = processes
         self._machines = [each["name"] for each in _entries(status)]
         self._hosts = {each.get("node_name"): each["name"] for each in status["nodes"]}
-        self._resolver = Resolver(self._machines, list_objects)
+        self._zones: dict[str, list[str]] = {}
+        for each in _entries(status):
+            if (zone := each.get("zone")) and zone not in self._machines:
+                self._zones.setdefault(zone, []).append(each["name"])
+        self._resolver = Resolver([*self._machines, *self._zones], list_objects)
         self._failed = {fault.machine: fault for fault in machine_faults(_entries(status))}
 
     def faults(self) -> Faults:
@@ -194,7 +205,7 @@ class Injector:
                 f"link: {named[0].name!r} is a node or server, but other names on its side are "
                 "pods; do not mix them on one side"
             )
-        return tuple(dict.fromkeys(map(self._at_link, found)))
+        return tuple(dict.fromkeys(each for target in found for each in self._at_link(target)))
 
     def _by_host_name(self, name: str) -> str:
         """Replace the name of a Node object, such as an address, by its machine's name."""
@@ -203,9 +214,11 @@ class Injector:
     def _names(self, text: str) -> list[str]:
         return [*map(self._by_host_name, split_names(text))]
 
-    def _at_link(self, target: Target) -> Target:
-        is_machine = target.kind == MACHINE
-        return Target(MACHINE, host_of(self._status, target.name)) if is_machine else target
+    def _at_link(self, target: Target) -> tuple[Target, ...]:
+        """Replace a zone by its machines, and a server by the node that it runs on."""
+        if target.kind != MACHINE:
+            return (target,)
+        return machines(*self._zones.get(target.name, [host_of(self._status, target.name)]))
 
     async def plan_process(
         self, name: str, kind: str, delay_s: float = 0
@@ -219,7 +232,8 @@ class Injector:
         places = {DNS: [""], KUBE_PROXY: nodes} | {f"{node}/{KUBE_PROXY}": [node] for node in nodes}
         if name not in places:
             known = available([*self._machines, KUBE_PROXY, DNS])
-            raise UsageError(f"{kind}: unknown name {name!r} (available: {known})")
+            hint = laptop_hint(name) or "; only 'cut' and 'impair' accept pods and zones"
+            raise UsageError(f"{kind}: unknown name {name!r} (available: {known}){hint}")
         if name == DNS and not await self._resolver.exists(DNS_PODS):
             raise UsageError(f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'")
         program = name.rpartition("/")[2]
@@ -236,6 +250,7 @@ class Injector:
         targets = [target for link in links for target in link.targets]
         known = [
             *self._machines,
+            *self._zones,
             *(each for p in processes for each in (p.program, p.place) if each),
         ]
 
@@ -244,7 +259,7 @@ class Injector:
             for name in self._names(text) or [text]:
                 meant = {each for each in readings(name, namespace) if each in targets}
                 if name in known:
-                    meant.add(self._at_link(Target(MACHINE, name)))
+                    meant.update(self._at_link(Target(MACHINE, name)))
                 if not meant:
                     names = available(dict.fromkeys([*known, *map(str, targets)]))
                     raise UsageError(f"heal: unknown name {name!r} (available: {names})")

@@ -137,6 +137,8 @@ def injector() -> Injector:
         return OBJECTS.get(resource.plural, [])
 
     nodes = [{"name": f"node-{number}", "ip": f"172.17.4.20{number}"} for number in range(3)]
+    for node, zone in zip(nodes, "aba", strict=True):
+        node["zone"] = f"zone-{zone}"
     status = {"nodes": nodes, "controlplane": {"name": "controlplane"}, "etcd": {"name": "etcd"}}
     return Injector(status, MemoryStore(InProcess()), None, list_objects)
 
@@ -203,6 +205,16 @@ async def test_an_impossible_link_is_rejected(
 async def test_an_invalid_mtu_is_rejected(mtu: Any) -> None:
     with pytest.raises(UsageError, match="mtu must be"):
         await injector().plan_link("node-0", "node-1", Impairment(mtu=mtu))
+
+
+async def test_a_zone_means_its_machines() -> None:
+    cluster = injector()
+    fault = await cluster.plan_link("zone-a", "zone-b", CUT)
+    assert fault.link == "node-0,node-2 ↔ node-1"
+    await cluster.add([fault])
+    assert cluster.select("zone-b", "zone-a") == cluster.select("zone-a") == (fault,)
+    with pytest.raises(UsageError, match="only 'cut' and 'impair' accept pods and zones"):
+        await cluster.plan_process("deployment/web", CRASH)
 
 
 async def test_healing_selects_what_it_names() -> None:
