@@ -62,8 +62,8 @@ async def broadcast(
         except UsageError as error:
             if is_connected:
                 raise UsageError(
-                    f"{address} rejects the faults: {error}; restart a cluster that an earlier "
-                    "release has started"
+                    f"{address} rejects the faults: {error}; if an earlier release started this "
+                    "cluster, restart it with 'podwire stop' and 'podwire start'"
                 ) from None
         except (PodwireError, OSError):
             pass

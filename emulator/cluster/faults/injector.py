@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -162,7 +163,9 @@ class Injector:
         state = FaultState()
         state.merge(faults_message(*self._store.read()))
         if pod_links(state.faults):
-            state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
+            # Nodes of earlier releases do not report their pods.
+            with contextlib.suppress(UsageError):
+                state.merge({"reports": await broadcast(self._store, {}, silent=self._silent())})
         return state
 
     # Planning
@@ -336,10 +339,13 @@ class Injector:
             ) from None
         for name in names:
             self._failed.pop(name, None)
-        # A node that hung could not report its pods.
-        await distribute(self._store, self._silent())
+        # A node that hung could not report its pods; nodes of earlier releases never do.
+        with contextlib.suppress(UsageError):
+            await distribute(self._store, self._silent())
 
     async def _change(self, change: Callable[[Faults], Faults]) -> None:
+        # Nodes of earlier releases reject every message; their stored faults must stay unchanged.
+        await broadcast(self._store, {}, silent=self._silent())
         self._store.change(change)
         await distribute(self._store, self._silent())
 

@@ -279,3 +279,17 @@ async def test_a_message_that_waited_for_a_suspended_node_is_applied() -> None:
     server = ControlServer({"set_faults": set_faults}, logging.getLogger("node"))
     await server.accept(*await asyncio.open_connection(sock=theirs))
     assert received.is_set()
+
+
+async def test_nothing_is_stored_for_nodes_of_an_earlier_release(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def reject(*args: Any, **options: Any) -> None:
+        raise UsageError("restart it")
+
+    for module in ("agents.node.fault_store", "emulator.cluster.faults.injector"):
+        monkeypatch.setattr(f"podwire.{module}.broadcast", reject)
+    cluster = injector()
+    with pytest.raises(UsageError, match="restart it"):
+        await cluster.add([await cluster.plan_link("node-0", "node-1", CUT)])
+    assert cluster.faults() == ()
