@@ -108,7 +108,7 @@ class FaultRemoved:
 
 @dataclass(frozen=True, slots=True)
 class AddressMoved:
-    """Another machine answers for a floating address; none does if ``owner`` is empty."""
+    """Another machine announces a floating address; none does if ``owner`` is empty."""
 
     ip: int
     owner: str

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Machine
 
-# How the kernel calls it when a packet waits for a MAC address.
-ASKING: Final = "asking by ARP"
+# The end of the step of a packet that waits for a MAC address, now and in earlier releases.
+_AWAITS_ARP: Final = ("waiting for an ARP reply", "asking by ARP")
 NIC: Final = "eth0"
 DEFAULT_ROUTE: Final = "0.0.0.0/0"
 _SENDER_OF_RESET: Final = re.compile(r"IP (\d+(?:\.\d+){3})\.(\d+) > \S+ Flags \[R")
@@ -39,12 +39,12 @@ def silent_machine(steps: Sequence[Mapping[str, Any]], silent: Mapping[str, str]
 def cut_link(
     steps: Sequence[Mapping[str, Any]], owners: Mapping[str, str], faults: Iterable[Fault]
 ) -> str:
-    """The cut link on which a node's last question by ARP gets lost, or "".
+    """The cut link on which a node's last ARP request is lost, or "".
 
-    Questions are other packets than the probe, so they are not among its steps.  ``owners`` has
+    ARP requests are separate packets, so they are not among the probe's steps.  ``owners`` has
     the nodes of addresses.
     """
-    if not steps or not steps[-1]["detail"].endswith(ASKING):
+    if not steps or not steps[-1]["detail"].endswith(_AWAITS_ARP):
         return ""
     node, owner = steps[-1]["node"], owners.get(steps[-1]["detail"].partition(" ")[0])
     if not owner:

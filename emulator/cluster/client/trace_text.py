@@ -40,7 +40,8 @@ _FOLLOWER: Final = re.compile(r"(?:jump|goto) ([^\s)]+)")
 # Redundant with -p.
 _IMPLIED: Final = ("-m tcp ", "-m udp ", "-m icmp ")
 _CONNTRACK: Final = "conntrack "
-_SENT: Final = "made here"
+# The first step of a packet, now and in earlier releases.
+_SENT: Final = ("locally generated", "made here")
 
 
 def render(
@@ -121,7 +122,7 @@ def _without_repetitions(steps: Sequence[Step]) -> tuple[list[Step], int]:
         number
         for number, step in enumerate(steps)
         if number
-        and step["detail"] == _SENT
+        and step["detail"] in _SENT
         and all(step[key] == first[key] for key in ("node", "netns", "packet"))
     ]
     return list(steps[: repeated[0]] if repeated else steps), len(repeated)
@@ -172,8 +173,8 @@ def _line(step: Step, previous: Step | None, *, verbose: bool, hidden_comments: 
                 note = rule["note"] or "" if is_first else ""
                 short = _short_rule(rule["spec"], note, hidden_comments)
                 detail = f"{rule['place']} {rule['number']}: {short}"
-    elif detail == _SENT:
-        detail = "locally generated"
+    elif detail in _SENT:
+        detail = _SENT[0]
     elif stage == "drop" and previous is not None and previous["stage"] == "hook" and not verbose:
         # The rule that dropped it is the line above.
         reason, _, text = detail.partition(": ")

@@ -267,7 +267,7 @@ class NetNs:
         return None if route is None else route.type
 
     def route_output(self, dst: int, oif: str = "", flow_hash: int = 0) -> Route | None:
-        """The route a packet made here to ``dst`` takes; None if there is none.
+        """The route a locally generated packet to ``dst`` takes; None if there is none.
 
         ``flow_hash`` is the path_hash of its flow, for routes with several next hops.
         """
@@ -437,7 +437,7 @@ class NetNs:
         if tracer is not None and packet.trace is None:
             packet.trace = tracer.match(packet.data)
             if packet.trace is not None:
-                packet.trace.step(self.name, "device", "made here", packet)
+                packet.trace.step(self.name, "device", "locally generated", packet)
         return self.ip.output_packet(packet)
 
     def poke(self) -> None:

@@ -304,7 +304,10 @@ def test_a_trace_tells_why_there_is_no_connection(
 
     absent = ip_of(server).rpartition(".")[0] + ".99"
     unanswered = trace(cluster, "--timeout", "0.3", CLIENT, f"{absent}:80")
-    assert f"last seen on {SERVER}: {absent} dev cni0 INCOMPLETE: asking by ARP; " in unanswered
+    assert (
+        f"last seen on {SERVER}: {absent} dev cni0 INCOMPLETE: waiting for an ARP reply; "
+        in unanswered
+    )
     assert f"; no pod has the address {absent}, which is in the pod range (" in unanswered
 
     udp = trace(cluster, "--udp", CLIENT, f"{name_of(server)}:5353")

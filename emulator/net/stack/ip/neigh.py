@@ -117,7 +117,7 @@ class NeighbourTable:
             flow.cacheable = False
             packet.flow = None
         if packet.trace is not None:
-            detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: asking by ARP"
+            detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: waiting for an ARP reply"
             if reason := dev.broken_link(nexthop):
                 detail += f", {reason}"
             packet.trace.step(self._ns.name, "neigh", detail, packet)

@@ -12,7 +12,7 @@ class SocketNamespace(Protocol):
     """The part of a network namespace below its sockets."""
 
     def output(self, data: bytes, *, gso_size: int = 0) -> Drop | None:
-        """Send a whole IPv4 packet made here; a Drop explains why it was not sent."""
+        """Send a locally generated IPv4 packet; a Drop explains why it was not sent."""
 
     def source_address(self, dst: int) -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""

@@ -37,7 +37,7 @@ def test_a_traced_ping_names_every_hop() -> None:
     mac = net.kernels[0].root.link("cni0").mac.hex(":")
     there = [step[1:] for step in steps if step[0] == "node-0"]
     assert there[:6] == [
-        ("pod-2", "device", "made here"),
+        ("pod-2", "device", "locally generated"),
         ("pod-2", "route", "10.2.2.2: default via 10.2.1.1 dev eth0"),
         ("pod-2", "neigh", f"10.2.1.1 dev eth0 lladdr {mac} REACHABLE"),
         ("pod-2", "device", "eth0 transmits"),
@@ -65,7 +65,7 @@ def test_a_traced_syn_shows_the_rule_that_drops_it_and_nothing_of_other_connecti
     last = steps[-1]
     assert last[:3] == ("node-1", "root", "drop")
     assert "netfilter_drop: filter FORWARD rule 1: -A FORWARD -p tcp" in last[3]
-    assert sum(step[3] == "made here" for step in steps) == 1
+    assert sum(step[3] == "locally generated" for step in steps) == 1
 
 
 def test_an_icmp_error_about_a_traced_packet_is_traced_too() -> None:
