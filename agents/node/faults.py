@@ -190,4 +190,6 @@ class NodeFaults:
         pods: dict[int, frozenset[Target]] = {}
         for address, member in self._state.members().items():
             (pods if member.pod else hosts)[parse_ip(address)] = frozenset(member.targets)
-        applied.set_endpoints(pods, hosts)
+        applied.set_endpoints(
+            pods, hosts, {parse_ip(each.address) for each in self._report.members}
+        )

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.net import events
+from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
     from podwire import Cluster
@@ -39,6 +40,14 @@ spec:
   trafficDistribution: PreferSameZone
   selector: {app: web}
   ports: [{port: 9376, nodePort: 30080}]
+"""
+CALLER = """
+apiVersion: v1
+kind: Pod
+metadata: {name: caller}
+spec:
+  nodeName: node-0
+  containers: [{name: caller, image: nicolaka/netshoot, command: [sleep, "9999"]}]
 """
 
 
@@ -143,3 +152,49 @@ async def test_a_fault_is_retargeted_only_when_its_pods_change(podwire_cluster: 
             assert (len(added.fault.pods), added.fault.unmatched) == (1, ())
             await cluster.exec("node-0", "kubectl", "delete", "daemonset/web")
             assert "no running pod matches daemonset/web" in str(await anext(stream))
+
+
+async def check_faults_behind_nat(cluster: Cluster) -> None:
+    on_one_node = WEB.replace(
+        "      containers:",
+        "      nodeSelector: {kubernetes.io/hostname: node-1}\n      containers:",
+    )
+    await cluster.apply(on_one_node.replace("NodePort", "LoadBalancer"))
+    await cluster.apply(CALLER)
+    await cluster.wait("daemonset/web")
+    await cluster.wait("pod/caller")
+    await asyncio.sleep(10)
+    balancer = (await cluster.get("service/web"))["status"]["loadBalancer"]["ingress"][0]["ip"]
+    node_ports = [
+        f"{format_ip((await cluster.topology()).by_name[n].ip)}:30080" for n in cluster.nodes
+    ]
+
+    async def connect_ms(source: str, address: str) -> int:
+        curl = ("curl", "-so", "/dev/null", "-m", "2", "-w", "%{time_connect}", address)
+        return int(round(float((await cluster.exec(source, *curl)).stdout) * 1000, -2))
+
+    for source, addresses in (("client-0", node_ports), ("caller", node_ports[:1])):
+        for address in (f"{balancer}:9376", *addresses):
+            assert await fetch(cluster, source, address)
+            async with cluster.cut(source, "service/web"):
+                assert not await fetch(cluster, source, address), address
+            for sides in ((source, "service/web"), ("service/web", source)):
+                async with cluster.impair(*sides, delay=0.2, one_way=True, port=9376):
+                    assert await connect_ms(source, address) == 200, (sides, address)
+    async with cluster.impair("client-0,node-0", "service/web", delay=0.2):
+        assert await connect_ms("client-0", node_ports[0]) == 400
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, clients=1, dns=False, network="flannel")
+async def test_faults_apply_once_behind_nat_with_flannel(podwire_cluster: Cluster) -> None:
+    await check_faults_behind_nat(podwire_cluster)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, clients=1, dns=False, network="calico")
+async def test_faults_apply_once_behind_nat_with_calico(podwire_cluster: Cluster) -> None:
+    await check_faults_behind_nat(podwire_cluster)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, clients=1, dns=False, network="weave")
+async def test_faults_apply_once_behind_nat_with_weave(podwire_cluster: Cluster) -> None:
+    await check_faults_behind_nat(podwire_cluster)

@@ -7,6 +7,7 @@ too; Kubernetes needs it: without it, NAT would not be undone in replies between
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from podwire.emulator.base.errors import WireError
@@ -219,6 +220,22 @@ class Bridge(Device):
                 self.ns.discard(packet, drop)
                 return
             skb.data = packet.data
+            faults = self.ns.kernel.pod_impairments
+            if faults is not None and (links := faults.hidden_by_nat(packet)):
+                drop = faults.impair(links, skb, partial(self._resume, out, skb))
+                if drop is not None:
+                    self.ns.discard(packet, drop)
+                return
+        self._transmit(out, skb)
+
+    def _resume(self, out: Device, original: Skb, data: bytes) -> None:
+        """Transmit a segment of ``original`` that has passed its impairments."""
+        skb = original.copy()
+        skb.data, skb.gso_size, skb.packet = data, 0, original.packet
+        if out.master is self:
+            self._transmit(out, skb)
+
+    def _transmit(self, out: Device, skb: Skb) -> None:
         if len(skb.data) > out.mtu and not skb.gso_size:
             if skb.packet is not None and not skb.packet.frag & ipv4.DF:
                 # br_nf_dev_queue_xmit: a packet reassembled for connection tracking is fragmented

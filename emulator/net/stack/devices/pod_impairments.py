@@ -4,6 +4,9 @@ A packet suffers each fault once.  A fault between two sides applies at the veth
 pod, where conntrack knows the sender even if a Service's address is in the header; if a machine
 itself is the receiver, it applies at the sender's veth.  A fault with one side applies at the
 veths of its pods, in both directions.
+
+NAT on another node hides one end of a connection from that veth, as with a NodePort.  The node that
+translates knows both ends, so it applies the faults that the veth cannot recognize.
 """
 
 from __future__ import annotations
@@ -20,6 +23,8 @@ from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
+    from collections.abc import Callable, Set
+
     from podwire.emulator.net.stack.devices.plain import Veth
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.packet import Packet
@@ -37,15 +42,23 @@ class PodImpairments:
         self._two_sided = [fault for fault in faults if fault.far]
         self._pods: dict[int, frozenset[Target]] = {}
         self._hosts: dict[int, frozenset[Target]] = {}
+        self._local: Set[int] = frozenset()
         # By source and destination; 0 represents any address.  Only known addresses get an entry.
-        self._links: dict[tuple[int, int], list[ImpairedLink]] = {}
+        # For translated packets, the addresses that other nodes see follow.
+        self._links: dict[tuple[int, ...], list[ImpairedLink]] = {}
 
     def set_endpoints(
-        self, pods: dict[int, frozenset[Target]], hosts: dict[int, frozenset[Target]]
+        self,
+        pods: dict[int, frozenset[Target]],
+        hosts: dict[int, frozenset[Target]],
+        local: Set[int],
     ) -> None:
-        """Set the targets that the addresses of pods, and of machines themselves, match."""
+        """Set the targets that the addresses of pods, and of machines themselves, match.
+
+        ``local`` has the addresses on this node.
+        """
         old, new = self._hosts | self._pods, hosts | pods
-        self._pods, self._hosts = pods, hosts
+        self._pods, self._hosts, self._local = pods, hosts, local
         self._links = {
             key: links
             for key, links in self._links.items()
@@ -61,22 +74,74 @@ class PodImpairments:
         if not links:
             kernel.backlog(peer, skb)
             return None
+        return self.impair(
+            links,
+            skb,
+            lambda data: kernel.backlog(peer, skb if data is skb.data else _with_data(skb, data)),
+        )
+
+    def impair(
+        self, links: list[ImpairedLink], sent: Skb | Packet, deliver: Callable[[bytes], None]
+    ) -> Drop | None:
+        """Pass each segment that survives to ``deliver`` when it is due."""
+        kernel = self._kernel
         now = kernel.clock()
         drop: Drop | None = None
         has_arrived = False
-        for packet in gso.segments(skb.data, skb.gso_size) if skb.gso_size else [skb.data]:
+        for packet in gso.segments(sent.data, sent.gso_size) if sent.gso_size else [sent.data]:
             arriving = traverse(links, packet, now)
             if isinstance(arriving, Drop):
                 drop = arriving
                 continue
             has_arrived = True
             for at, data in arriving:
-                piece = skb if data is skb.data else _with_data(skb, data)
                 if at > now:
-                    kernel.timers.at(at, partial(kernel.backlog, peer, piece))
+                    kernel.timers.at(at, partial(deliver, data))
                 else:
-                    kernel.backlog(peer, piece)
+                    deliver(data)
         return None if has_arrived else drop
+
+    def hidden_by_nat(self, packet: Packet) -> list[ImpairedLink]:
+        """Return the impairments of a packet after POSTROUTING that no veth can recognize."""
+        connection = packet.ct
+        if connection is None:
+            return []
+        arrived, opposite = connection.original, connection.reply
+        if packet.ct_reply:
+            arrived, opposite = opposite, arrived
+        source, destination = arrived.src, opposite.src
+        if (source, destination) == (opposite.dst, arrived.dst):
+            return []
+        if packet.flow is not None:
+            packet.flow.cacheable = False
+        # The pod at whose veth the fault normally applies.
+        pod = destination if destination in self._pods else source
+        if pod in self._local or not (self._targets(source) and self._targets(destination)):
+            return []
+        # The ends as the veths of the receiver and of a remote sender see them.
+        seen_source = opposite.dst if destination in self._pods else 0
+        is_remote_pod = source in self._pods and source not in self._local
+        seen_destination = arrived.dst if is_remote_pod and arrived.dst in self._hosts else 0
+        key = (
+            source,
+            destination,
+            seen_source if self._targets(seen_source) else 0,
+            seen_destination,
+        )
+        links = self._links.get(key)
+        if links is None:
+            sender, receiver, seen_sender, seen_receiver = map(self._targets, key)
+            missed = [
+                fault
+                for fault in self._two_sided
+                if not (
+                    fault.affects(seen_sender, receiver) or fault.affects(sender, seen_receiver)
+                )
+            ]
+            found = impairments(missed, sender, receiver)
+            links = self._links[key] = [ImpairedLink(each, self._kernel.rng) for each in found]
+        ports = (0, arrived.sport, opposite.sport)
+        return [each for each in links if each.impairment.port in ports]
 
     def _links_of(self, device: Veth, peer: Veth, skb: Skb) -> list[ImpairedLink]:
         """Return the impairments that apply to a frame at this veth."""

@@ -9,6 +9,7 @@ Every stage returns None or a Drop; ``NetNs.discard`` counts the drop and sends 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
@@ -272,6 +273,22 @@ class IpPath(ABC):
         drop = self.hook(Hook.POSTROUTING, packet, "", out.name)
         if drop is not None:
             return drop
+        faults = self._ns.kernel.pod_impairments
+        if faults is not None and self._ns is self._ns.kernel.root:
+            links = faults.hidden_by_nat(packet)
+            if links:
+                return faults.impair(links, packet, partial(self._resume, out, packet, route))
+        return self._transmit(out, packet, route)
+
+    def _resume(self, out: Device, original: Packet, route: Route, data: bytes) -> None:
+        """Transmit a segment of ``original`` that has passed its impairments."""
+        packet = Packet(data, in_dev=original.in_dev)
+        packet.mark, packet.trace = original.mark, original.trace
+        drop = self._transmit(out, packet, route) if out.up else None
+        if drop is not None:
+            self._ns.discard(packet, drop)
+
+    def _transmit(self, out: Device, packet: Packet, route: Route) -> Drop | None:
         mtu = route.mtu or out.mtu
         if self._too_big(packet, mtu):
             if packet.frag & DF:

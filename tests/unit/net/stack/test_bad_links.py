@@ -50,7 +50,9 @@ class Pods:
         for kernel in self.segment.kernels:
             kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
             if faults:
-                kernel.pod_impairments.set_endpoints(PODS, hosts)
+                spaces = map(kernel.netns, kernel.netns_names())
+                local = {info.ip for ns in spaces for info in ns.addrs()}
+                kernel.pod_impairments.set_endpoints(PODS, hosts, local)
             kernel.invalidate_flows()
 
     def reaches(self, ns: NetNs, address: str) -> bool:
