@@ -61,8 +61,9 @@ async def broadcast(
                 return await client.set_faults(message)
         except UsageError as error:
             if is_connected:
+                reason = str(error).partition(" (this process serves")[0]
                 raise UsageError(
-                    f"{address} rejects the faults: {error}; if an earlier release started this "
+                    f"{address} rejects the faults: {reason}; if an earlier release started this "
                     "cluster, restart it with 'podwire stop' and 'podwire start'"
                 ) from None
         except (PodwireError, OSError):
