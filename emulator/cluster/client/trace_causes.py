@@ -92,19 +92,26 @@ def interface_down(
 
 
 def missing_route(
-    routes: Mapping[str, Mapping[str, Sequence[str]]], owners: Mapping[str, str]
+    routes: Mapping[str, Mapping[str, Sequence[str]]],
+    owners: Mapping[str, str],
+    clients: Container[str] = (),
 ) -> str:
     """The route to one of the probe's addresses that a node on its way lacks, or "".
 
     ``routes`` has for each node what its control method ``routes_to`` returns, ``owners`` the node
-    that has an address, itself or in a pod.
+    that has an address, itself or in a pod.  ``clients`` need no routes to pods.
     """
     for address, owner in owners.items():
         # Calico's owner has a route for the pod alone, and one for the block that others know.
         known = [dst for dst in routes.get(owner, {}).get(address, ()) if dst != DEFAULT_ROUTE]
         wanted = next((dst for dst in known if not dst.endswith("/32")), (*known, "")[0])
         for node, found in routes.items():
-            if node != owner and wanted and set(found.get(address, ())) <= {DEFAULT_ROUTE}:
+            if (
+                node != owner
+                and node not in clients
+                and wanted
+                and set(found.get(address, ())) <= {DEFAULT_ROUTE}
+            ):
                 return f"{node} has no route to {wanted}, the subnet of {address} on {owner}"
     return ""
 

@@ -215,7 +215,7 @@ async def _follow(
                 {*_owners(nodes, spaces), *services},
             )
             or interface_down(by_node, {*passed, *addresses_of(steps)} - services, pods)
-            or await _missing_route(nodes, by_node, steps)
+            or await _missing_route(status, nodes, by_node, steps)
         )
     network = status["network"]
     hidden = networks.find(network).hidden_comments if network else ""
@@ -259,6 +259,7 @@ async def _silent_nodes(status: ClusterStatus, transport: Connector) -> dict[str
 
 
 async def _missing_route(
+    status: ClusterStatus,
     nodes: Mapping[str, NodeClient],
     spaces: Mapping[str, list[Namespace]],
     steps: list[Step],
@@ -268,7 +269,8 @@ async def _missing_route(
     owners = {ip: name for ip, name in _owners(spaces, spaces.values()).items() if ip in seen}
     asked = sorted(({step["node"] for step in steps} | {*owners.values()}) & nodes.keys())
     answers = await asyncio.gather(*(nodes[name].routes_to(sorted(owners)) for name in asked))
-    return missing_route(dict(zip(asked, answers, strict=True)), owners)
+    clients = {each["name"] for each in status.get("clients", ())}
+    return missing_route(dict(zip(asked, answers, strict=True)), owners, clients)
 
 
 async def _service_cause(client: RestClient, target: Target, udp: bool) -> str:

@@ -178,6 +178,7 @@ async def check_faults_behind_nat(cluster: Cluster) -> None:
             assert await fetch(cluster, source, address)
             async with cluster.cut(source, "service/web"):
                 assert not await fetch(cluster, source, address), address
+                assert "has no route" not in str(await cluster.trace(source, address))
             for sides in ((source, "service/web"), ("service/web", source)):
                 async with cluster.impair(*sides, delay=0.2, one_way=True, port=9376):
                     assert await connect_ms(source, address) == 200, (sides, address)
