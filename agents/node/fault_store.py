@@ -75,9 +75,10 @@ async def broadcast(
 
 
 async def distribute(store: FaultStore, silent: Collection[str] = ()) -> None:
-    """Send the stored faults to all receivers, and then each node's matching pods."""
+    """Send the stored faults to all receivers, and then the reports of all machines."""
     version, faults = store.read()
     message = faults_message(version, faults)
-    if pod_links(faults):
-        message["reports"] = await broadcast(store, {**message, "preliminary": True}, silent=silent)
-    await broadcast(store, message, silent=silent)
+    has_pods = bool(pod_links(faults))
+    reports = await broadcast(store, {**message, "preliminary": has_pods}, silent=silent)
+    if has_pods or any(report["machine"] for report in reports):
+        await broadcast(store, {**message, "reports": reports}, silent=silent)

@@ -43,9 +43,9 @@ class NodeFaults:
         self.programs = ProgramFaults(config.name)
         self._state = FaultState()
         self._kubelet: Kubelet | None = None
-        # The running nodes do not know the zone of one that joins.
-        joins_zone = config.joins_later and bool(config.topology.links)
-        self._report = Report(config.name, machine=config.machine.to_json() if joins_zone else None)
+        # The running nodes know neither the zone of one that joins nor, without etcd, the laptop.
+        is_unknown = config.is_laptop or (config.joins_later and bool(config.topology.links))
+        self._report = Report(config.name, machine=config.machine.to_json() if is_unknown else None)
         self._joined: dict[str, dict[str, Any]] = {}
         self._topology = config.topology
         self._announcing: asyncio.Task[None] | None = None
@@ -61,7 +61,7 @@ class NodeFaults:
     async def join(self) -> None:
         """Catch up with changes that came before the control socket was open."""
         self.load()
-        if self._report.machine or self._kernel.pod_impairments is not None:
+        if self._report.machine or self._state.faults:
             self._set_members(self._report.members)
             await self._announce()
 
@@ -115,6 +115,9 @@ class NodeFaults:
         if joined != self._joined:
             self._joined, topology = joined, self._config.topology
             added = {name: Machine.from_json(value) for name, value in joined.items()}
+            self._links.add_names(
+                {each.ip: each.name for each in added.values() if each.kind == "client"}
+            )
             everyone = tuple({**topology.by_name, **added}.values())
             self._topology = dataclasses.replace(topology, machines=everyone)
         self._links.apply(machine_links(state.faults), self._topology)

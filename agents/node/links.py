@@ -141,7 +141,10 @@ class Links:
 
     def add_nodes(self, entries: Iterable[UnderlayEntry]) -> None:
         """Learn the names of nodes, which may not be in the cluster file."""
-        new: dict[int, str] = {parse_ip(entry.ip): entry.name for entry in entries}
+        self.add_names({parse_ip(entry.ip): entry.name for entry in entries})
+
+    def add_names(self, new: dict[int, str]) -> None:
+        """Learn the names of machines by their addresses."""
         if not new.items() <= self._machines.items():
             self._machines |= new
             if self._faults or self._topology:

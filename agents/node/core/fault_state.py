@@ -73,7 +73,7 @@ class Member(NamedTuple):
 
 
 class Report(NamedTuple):
-    """A machine's members, and its entry in the topology if it has joined a cluster with zones.
+    """A machine's members, and its entry in the topology if the other machines need it.
 
     ``version`` is a time, so the newer report also wins if two machines claim one address.
     """
