@@ -36,7 +36,10 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class MachineAdded:
-    """A node joined the cluster, or the laptop was started."""
+    """A node joined the cluster, or the laptop was started.
+
+    The laptop is the client machine outside the cluster that ``podwire shell laptop`` starts.
+    """
 
     machine: Machine
 

@@ -62,9 +62,9 @@ class _CachedRoute(NamedTuple):
 
 
 class NetNs:
-    """A namespace; ``Kernel.netns_add`` makes it.
+    """A network namespace: ``Kernel.root``, or one that ``Kernel.netns_add`` creates.
 
-    It is what netfilter sees of the host (NamespaceView) and what sockets send through.
+    Its methods configure links, addresses, routes and neighbors, like the ``ip`` command.
     """
 
     def __init__(self, kernel: Kernel, name: str) -> None:
@@ -108,7 +108,7 @@ class NetNs:
         mtu: int | None = None,
         **attrs: Any,
     ) -> None:
-        """Make a device; UsageError with the text of ``ip link add``.
+        """Create a device; raises UsageError with the text of ``ip link add``.
 
         ``attrs``: veth ``peer peer_ns peer_mac``; vxlan ``vni local dev port learning srcport
         remote ttl ageing_s``; ipip ``local remote``; underlay ``ip_map`` {ip: mac}, ``vxlan_port``;
@@ -117,7 +117,7 @@ class NetNs:
         self.link_table.add(name, kind, mac, mtu, attrs)
 
     def link_del(self, name: str) -> None:
-        """Remove a device; a veth's peer goes with it."""
+        """Remove a device; a veth's peer is removed too."""
         self.link_table.delete(name)
 
     def link_set(
@@ -133,7 +133,7 @@ class NetNs:
         new_name: str | None = None,
         txqlen: int | None = None,
     ) -> None:
-        """Change a device; ``master`` "" takes it out of its bridge."""
+        """Change a device; an empty ``master`` detaches it from its bridge."""
         self.link_table.set(
             name,
             up=up,
@@ -153,7 +153,7 @@ class NetNs:
         self.addressing.add(dev, ip, length, scope, broadcast)
 
     def addr_del(self, dev: str, ip: int, length: int) -> None:
-        """Take an address away."""
+        """Remove an address from a device."""
         self.addressing.delete(dev, ip, length)
 
     def route_add(self, route: Route) -> None:
@@ -165,7 +165,7 @@ class NetNs:
         self.addressing.route_add(route, mode="replace")
 
     def route_change(self, route: Route, *, mode: str) -> None:
-        """The rarer forms: ``append``, ``prepend``, ``change``."""
+        """Apply ``ip route append``, ``prepend`` or ``change``."""
         self.addressing.route_add(route, mode=mode)
 
     def route_del(self, route: Route) -> None:
@@ -179,11 +179,11 @@ class NetNs:
         mac: bytes | None,
         state: NeighState | str = NeighState.PERMANENT,
     ) -> None:
-        """Set a neighbour entry."""
+        """Set a neighbor entry."""
         self.neigh.replace(self.link_table.get(dev), ip, mac, NeighState(state))
 
     def neigh_del(self, dev: str, ip: int) -> None:
-        """Remove a neighbour entry."""
+        """Remove a neighbor entry."""
         self.neigh.delete(self.link_table.get(dev), ip)
 
     def fdb_replace(self, dev: str, mac: bytes, dst: int | None = None) -> None:
@@ -191,7 +191,7 @@ class NetNs:
         self.link_table.fdb_replace(dev, mac, dst, exclusive=False)
 
     def fdb_add(self, dev: str, mac: bytes, dst: int | None = None) -> None:
-        """As fdb_replace, but an entry that is there is an error."""
+        """Like ``fdb_replace``, but an existing entry is an error."""
         self.link_table.fdb_replace(dev, mac, dst, exclusive=True)
 
     def fdb_del(self, dev: str, mac: bytes) -> None:
@@ -201,7 +201,7 @@ class NetNs:
     # -- dumps -----------------------------------------------------------------------------------
 
     def link(self, name: str) -> LinkInfo:
-        """One device; UsageError if there is none of that name."""
+        """Return a device; raises UsageError if it does not exist."""
         return self.link_table.get(name).info()
 
     def device(self, name: str) -> Device:
@@ -227,7 +227,7 @@ class NetNs:
         return tuple(_with_linkdown(route, no_carrier) if no_carrier else route for route in fib)
 
     def neighs(self) -> tuple[NeighInfo, ...]:
-        """Every neighbour, by device and address."""
+        """Every neighbor, by device and address."""
         return self.neigh.dump()
 
     def fdb(self) -> tuple[FdbInfo, ...]:
