@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import os_error_text
+from podwire.emulator.userland.shell.options import OptionError
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine, Sequence
@@ -80,7 +81,7 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         return EXIT_SIGPIPE
     except UsageError as error:
         ctx.err(f"{name}: {error}\n")
-        return 1
+        return error.status if isinstance(error, OptionError) else 1
     except OSError as error:
         # Commands report errors of the files they are given; the rest are those of their output.
         ctx.err(f"{name}: {error.filename or 'write error'}: {os_error_text(error)}\n")
