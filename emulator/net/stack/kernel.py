@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.capture import CaptureHandle
 from podwire.emulator.net.stack.flow_cache.cache import FlowCache
+from podwire.emulator.net.stack.kernel_log import KernelLog
 from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 from podwire.emulator.net.stack.netns import NetNs
 from podwire.emulator.net.stack.packet import Drop, DropReason
@@ -65,6 +66,7 @@ class Kernel:
         self.hostname = hostname
         self.clock = clock
         self.rng = rng
+        self.log = KernelLog(clock)
         self.on_work: Callable[[], None] = _nothing
         # Receives a table's name and a message whenever it has no room for an entry.
         self.on_table_full: Callable[[str, str], None] = _ignore
