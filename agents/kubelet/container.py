@@ -12,6 +12,7 @@ from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.real_pods import check_not_root, groups_of
 from podwire.agents.kubelet.core.texts import start_failed
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.base.usage import Usage
 from podwire.emulator.userland.dns.resolver import Resolver
 from podwire.emulator.userland.shell.commands.table import image_commands
@@ -244,6 +245,7 @@ class Container:
         try:
             if native is not None:
                 self.processes.handle_first = self._handle_signal
+                CURRENT_OWNER.set(self._owner())
                 return await native(self._context())
             context = self.shell_context(
                 self.stdin, self.stdout, self.stderr, asyncio.Event(), tty=self.spec.tty
@@ -258,6 +260,11 @@ class Container:
             return EXIT_CRASH
         finally:
             self._close()
+
+    def _owner(self) -> Owner:
+        processes, security = self.processes, self.spec.security
+        uid, gid = (int(security.get(key) or 0) for key in ("runAsUser", "runAsGroup"))
+        return Owner(base_name(self.argv[0]), processes.first_pid, processes.running, uid, gid)
 
     def _close(self) -> None:
         """The program and all its tasks have exited."""

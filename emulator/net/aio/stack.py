@@ -17,6 +17,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, start_tls
 from podwire.emulator.net.aio.stack_transport import (
@@ -88,6 +89,7 @@ class StackServer(asyncio.AbstractServer):
         # asyncio's servers have their sockets here; there are none, see ``address``.
         self.sockets: tuple[socket.socket, ...] = ()
         listener.notify = self._wake
+        listener.owner = self._owner = CURRENT_OWNER.get()
         if listener.accept_queue:
             self._wake()
 
@@ -103,6 +105,7 @@ class StackServer(asyncio.AbstractServer):
             connection = self._listener.accept() if self._listener is not None else None
             if connection is None:
                 return
+            connection.owner = self._owner
             transport = StackTransport(self._pumps, connection, self._factory(), self)
             self._transports[transport] = None
             transport.start()
@@ -298,6 +301,7 @@ class StackNetwork(AsyncioNetwork):
                 changed.set_result(None)
 
         connection.notify = notify
+        connection.owner = CURRENT_OWNER.get()
         try:
             await changed
         except asyncio.CancelledError:
@@ -359,6 +363,7 @@ class StackNetwork(AsyncioNetwork):
         if remote_addr is not None:
             remote = await self._endpoint(*remote_addr)
         sock = self._table.udp_bind(*local, remote, reuse_address=reuse_address)
+        sock.owner = CURRENT_OWNER.get()
         protocol = factory()
         transport = StackDatagramTransport(self._loop, sock, protocol)
         await asyncio.sleep(0)

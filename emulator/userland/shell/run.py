@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.userland.shell.context import os_error_text
 from podwire.emulator.userland.shell.options import OptionError
 
@@ -72,6 +74,7 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         return EXIT_NOT_FOUND
     if name in _SHELLS:
         ctx = replace(ctx, shell_path=argv[0])
+    token = CURRENT_OWNER.set(_owner(ctx, name))
     try:
         work = command.run(ctx, [name, *argv[1:]])
         status = await (_until_interrupted(ctx, work) if command.interruptible else work)
@@ -86,7 +89,20 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         # Commands report errors of the files they are given; the rest are those of their output.
         ctx.err(f"{name}: {error.filename or 'write error'}: {os_error_text(error)}\n")
         return 1
+    finally:
+        # The garbage collector closes an abandoned coroutine in another context.
+        with contextlib.suppress(ValueError):
+            CURRENT_OWNER.reset(token)
     return status
+
+
+def _owner(ctx: ShellContext, name: str) -> Owner:
+    """Describe a command for ``ss -p``; it has the PID of the job or container that runs it."""
+    parent, processes = CURRENT_OWNER.get(), ctx.processes
+    pid = processes.first_pid if ctx.is_first else 0
+    if parent is not None and parent.pid_namespace is processes.running:
+        pid = parent.pid
+    return Owner(name, pid, processes.running, ctx.uid, ctx.groups[0])
 
 
 async def _until_interrupted(ctx: ShellContext, work: Coroutine[Any, Any, int]) -> int:

@@ -101,12 +101,18 @@ class Veth(Device):
         peer.rx.bytes += length
         return True
 
+    def _unsent(self, skb: Skb, reason: DropReason, why: str) -> Drop:
+        """Drop a frame that the other end cannot take; it does not count as transmitted."""
+        self.tx.add(-1, -skb.length)
+        return Drop(reason, f"the peer of {self.name} {why}")
+
     def _xmit(self, skb: Skb) -> Drop | None:
         peer = self.peer
         if peer is None or not peer.up:
-            return Drop(DropReason.DEVICE_DOWN, f"the peer of {self.name} is down")
+            return self._unsent(skb, DropReason.DEVICE_DOWN, "is down")
         if len(skb.data) > peer.mtu and not skb.gso_size:
-            return Drop(DropReason.TOO_BIG, f"the peer of {self.name} has mtu {peer.mtu}")
+            peer.rx_dropped += 1
+            return self._unsent(skb, DropReason.TOO_BIG, f"has mtu {peer.mtu}")
         if skb.flow is not None:
             skb.flow.limit_length(peer.mtu, len(skb.data))
         if skb.hops > MAX_HOPS:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import WireError
@@ -61,6 +62,9 @@ class IcmpLayer:
         self._ns = ns
         self._clock = ns.kernel.clock
         self._global = TokenBucket(GLOBAL_RATE, GLOBAL_BURST, self._clock())
+        # Messages by ICMP type.
+        self.received: dict[int, int] = defaultdict(int)
+        self.sent: dict[int, int] = defaultdict(int)
         self._peers: dict[int, TokenBucket] = {}
         self._path_mtus: dict[int, tuple[int, float]] = {}
 
@@ -72,10 +76,13 @@ class IcmpLayer:
         data = packet.data
         start = packet.header_len
         if len(data) < start + icmpv4.HEADER_LEN:
+            ns.sockets.mib["IcmpInErrors"] += 1
             return Drop(DropReason.BAD_HEADER, "ICMP message of less than 8 bytes")
         if checksum(data[start:]):
+            ns.sockets.mib["IcmpInCsumErrors"] += 1
             return Drop(DropReason.BAD_CHECKSUM, "ICMP")
         kind = data[start]
+        self.received[kind] += 1
         if kind == icmpv4.ECHO_REQUEST:
             return self._reply(packet)
         if kind == icmpv4.ECHO_REPLY:
@@ -113,6 +120,7 @@ class IcmpLayer:
             ident=ns.next_ident(),
             tos=ipv4.tos_of(data) & _TOS_MASK,
         )
+        self.sent[icmpv4.ECHO_REPLY] += 1
         if packet.trace is None:
             ns.output(reply)
         else:
@@ -194,6 +202,7 @@ class IcmpLayer:
             )
         )
         error.trace = packet.trace
+        self.sent[kind] += 1
         ns.ip.output_packet(error)
         return True
 

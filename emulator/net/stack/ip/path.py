@@ -107,6 +107,7 @@ class IpPath(ABC):
                 except WireError as error:
                     bad = "checksum" in str(error)
                     reason = DropReason.BAD_CHECKSUM if bad else DropReason.BAD_HEADER
+                    ns.sockets.mib["IpInHdrErrors"] += 1
                     ns.count_drop(Drop(reason, str(error)), skb)
                     return
             packet = skb.as_packet(dev.name)
@@ -173,6 +174,7 @@ class IpPath(ABC):
         if mode:
             back = ns.main.match(src)
             if back is None or (mode == 1 and not back.uses(dev.name)):
+                ns.sockets.mib["TcpExtIPReversePathFilter"] += 1
                 detail = f"reverse path of {format_ip(src)} is not dev {dev.name}"
                 return Drop(DropReason.MARTIAN, detail)
         return None
@@ -254,6 +256,7 @@ class IpPath(ABC):
         mtu = route.mtu or out.mtu
         data = packet.data
         if packet.frag & DF and self._too_big(packet, mtu):
+            ns.sockets.mib["IpFragFails"] += 1
             detail = f"{len(data)} bytes with DF, dev {out.name} has mtu {mtu}"
             return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
         packet.replace(self._decrement_ttl(data))
@@ -293,6 +296,7 @@ class IpPath(ABC):
         if self._too_big(packet, mtu):
             if packet.frag & DF:
                 # Netfilter made it longer, or the MTU became smaller since the first check.
+                self._ns.sockets.mib["IpFragFails"] += 1
                 detail = f"{len(packet.data)} bytes with DF, dev {out.name} has mtu {mtu}"
                 return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
             return self._send_fragments(out, packet, route, mtu)
@@ -304,7 +308,10 @@ class IpPath(ABC):
         if packet.flow is not None:
             packet.flow.cacheable = False
         drop: Drop | None = None
+        mib = self._ns.sockets.mib
+        mib["IpFragOKs"] += 1
         for fragment in self._fragment(packet.data, mtu):
+            mib["IpFragCreates"] += 1
             part = Packet(fragment, in_dev=packet.in_dev)
             part.mark, part.trace = packet.mark, packet.trace
             drop = self._to_neighbour(out, part, route) or drop

@@ -9,24 +9,24 @@ class Keepalive:
     The peer is gone when it has not answered ``count`` probes.
     """
 
-    __slots__ = ("_count", "_idle_s", "_interval_s", "_unanswered", "at")
+    __slots__ = ("_count", "_idle_s", "_interval_s", "at", "unanswered")
 
     def __init__(self, idle_s: float, interval_s: float, count: int, *, now: float) -> None:
         self._idle_s = idle_s
         self._interval_s = interval_s
         self._count = count
-        self._unanswered = 0
+        self.unanswered = 0
         self.at = now + idle_s
 
     def heard(self, now: float) -> None:
         """A segment has arrived."""
-        self._unanswered = 0
+        self.unanswered = 0
         self.at = now + self._idle_s
 
     def has_lost_peer(self, now: float) -> bool:
         """It is time for a probe; True if enough of them had no answer."""
-        if self._unanswered >= self._count:
+        if self.unanswered >= self._count:
             return True
-        self._unanswered += 1
+        self.unanswered += 1
         self.at = now + self._interval_s
         return False

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from podwire.emulator.base.owner import Owner
     from podwire.emulator.net.stack.sock.table import SocketTable
     from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
 
@@ -20,7 +21,16 @@ def _nothing() -> None:
 class TcpListener:
     """A socket in LISTEN; ``notify`` is called when ``accept`` has a connection."""
 
-    __slots__ = ("_table", "accept_queue", "backlog", "half_open", "local", "notify", "overflows")
+    __slots__ = (
+        "_table",
+        "accept_queue",
+        "backlog",
+        "half_open",
+        "local",
+        "notify",
+        "overflows",
+        "owner",
+    )
 
     def __init__(self, table: SocketTable, local: Endpoint, backlog: int) -> None:
         self._table = table
@@ -28,6 +38,7 @@ class TcpListener:
         self.backlog = min(max(backlog, 1), SOMAXCONN)
         self.accept_queue: list[TcpConnection] = []
         self.half_open = 0
+        self.owner: Owner | None = None
         self.overflows = 0  # ListenOverflows of netstat -s
         self.notify: Callable[[], None] = _nothing
 

@@ -95,6 +95,7 @@ class PingSockets:
     def __init__(self, ns: SocketNamespace, rng: random.Random) -> None:
         self._ns = ns
         self._rng = rng
+        self.sent = 0
         self._sockets: dict[int, PingSocket] = {}
         self._packet_ident = 0
 
@@ -146,6 +147,7 @@ class PingSockets:
         packet = ipv4.build(
             source, dst, ipv4.ICMP, message, ttl=ttl, ident=self._packet_ident, frag=frag
         )
+        self.sent += 1
         raise_drop(self._ns.output(packet))
 
     def echo_reply(self, packet: Packet) -> None:

@@ -53,7 +53,7 @@ def format_endpoint(endpoint: Endpoint) -> str:
 def render_ss(sockets: Iterable[SocketInfo], *, netid: bool = False) -> str:
     """``ss -tan`` (``ss -tuan`` with ``netid``) of sockets already chosen and ordered."""
     rows = [("Netid", "State", "Recv-Q", "Send-Q", "Local Address", "Port", "Peer Address", "Port")]
-    for proto, tcp in sockets:
+    for proto, tcp, _ in sockets:
         rows.append(
             (
                 *(proto, _SS_STATES[tcp.state], str(tcp.receive_queue), str(tcp.send_queue)),

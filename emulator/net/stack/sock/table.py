@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import errno
 import heapq
-from collections import deque
+from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.hooks import LocalDelivery
@@ -57,6 +57,7 @@ class SocketInfo(NamedTuple):
 
     proto: str
     tcp: TcpInfo
+    socket: TcpConnection | TcpListener | UdpSocket | None = None
 
 
 class SocketTable(LocalDelivery):
@@ -76,7 +77,11 @@ class SocketTable(LocalDelivery):
         self._listeners: dict[Endpoint, TcpListener] = {}
         self._syn_queue: dict[Key, TcpListener] = {}
         self._time_wait: dict[Key, TcpConnection] = {}
-        self._udp = UdpSockets(ns, rng)
+        # The namespace's SNMP counters of rare events, by their names in ``nstat``.
+        self.mib: dict[str, int] = defaultdict(int)
+        self._segments_in = 0
+        self._segments_out = 0
+        self._udp = UdpSockets(ns, rng, self.mib)
         self._ping = PingSockets(ns, rng)
         self._ready: deque[TcpConnection] = deque()
         self._replies: deque[bytes] = deque()
@@ -146,6 +151,7 @@ class SocketTable(LocalDelivery):
                 raise OSError(errno.EADDRINUSE, "Address already in use")
             self._forget(old)
         connection = self._new_connection(key, iss)
+        self.mib["TcpActiveOpens"] += 1
         connection.connect()
         return connection
 
@@ -171,6 +177,7 @@ class SocketTable(LocalDelivery):
             local, remote, iss=self._iss(key) if iss is None else iss, mss=mss
         )
         connection.schedule = self._touch
+        connection.mib = self.mib
         connection.opened_at = self._clock()
         self._connections[key] = connection
         return connection
@@ -189,10 +196,12 @@ class SocketTable(LocalDelivery):
         """Take a TCP or UDP packet addressed to this namespace."""
         if packet.proto != 6:
             return self._udp.deliver(packet)
+        self._segments_in += 1
         segment = parse_segment(
             packet.data, packet.header_len, packet.src, packet.dst, packet.gso_size
         )
         if segment is None:
+            self.mib["TcpInCsumErrors"] += 1
             return Drop(DropReason.BAD_CHECKSUM, "TCP")
         key = (packet.dst, packet.dport, packet.src, packet.sport)
         connection = self._connections.get(key)
@@ -247,6 +256,7 @@ class SocketTable(LocalDelivery):
             return Drop(DropReason.BAD_HEADER, "neither SYN nor ACK for a listening port")
         if listener.full or listener.half_open >= min(listener.backlog, MAX_SYN_BACKLOG):
             listener.overflows += 1
+            self.mib["TcpExtListenOverflows" if listener.full else "TcpExtTCPReqQFullDrop"] += 1
             return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: backlog is full")
         if len(self._connections) >= MAX_CONNECTIONS:
             return Drop(DropReason.QUEUE_FULL, "too many connections")
@@ -263,12 +273,14 @@ class SocketTable(LocalDelivery):
         if listener is not None and listener.full and not segment.flags & (RST | SYN):
             # As Linux: ignore the ACK; the SYN,ACK is sent again later.
             listener.overflows += 1
+            self.mib["TcpExtListenOverflows"] += 1
             return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: accept queue is full")
         connection.receive_segment(segment, now=self._clock())
         self._touch(connection)
         if listener is not None and connection.state is not State.SYN_RECEIVED:
             self._leave_syn_queue(key, listener)
             if connection.state is not State.CLOSED:
+                self.mib["TcpPassiveOpens"] += 1
                 listener.accept_queue.append(connection)
                 listener.notify()
         return None
@@ -286,6 +298,8 @@ class SocketTable(LocalDelivery):
         else:
             reset = Segment(0, (segment.seq + segment.length) & SEQ_MASK, RST | ACK, 0)
         self._ident = (self._ident + 1) & 0xFFFF
+        self.mib["TcpOutRsts"] += 1
+        self._segments_out += 1
         self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, reset))
         self._poke()
 
@@ -372,6 +386,8 @@ class SocketTable(LocalDelivery):
         (src, sport), (dst, dport) = connection.local, connection.remote
         for segment in connection.segments_to_send(now=now):
             self._ident = (self._ident + 1) & 0xFFFF
+            size = segment.gso_size
+            self._segments_out += -(-len(segment.payload) // size) if size else 1
             packet = emit_packet(src, dst, sport, dport, self._ident, segment)
             drop = self._ns.output(packet, gso_size=segment.gso_size)
             if drop is not None and (drop.icmp is not None or drop.mtu):
@@ -399,6 +415,7 @@ class SocketTable(LocalDelivery):
     def _keep_time_wait(self, connection: TcpConnection) -> None:
         self._time_wait[(*connection.local, *connection.remote)] = connection
         if len(self._time_wait) > MAX_TIME_WAIT:
+            self.mib["TcpExtTCPTimeWaitOverflow"] += 1
             self._forget(next(iter(self._time_wait.values())))
 
     def _forget(self, connection: TcpConnection) -> None:
@@ -406,6 +423,7 @@ class SocketTable(LocalDelivery):
         connection.timer_at = None
         if self._connections.get(key) is connection:
             del self._connections[key]
+            self.mib["TcpRetransSegs"] += connection.snd.retransmits
             self._time_wait.pop(key, None)
             listener = self._syn_queue.get(key)
             if listener is not None:
@@ -460,6 +478,18 @@ class SocketTable(LocalDelivery):
 
     # -- snapshots -----------------------------------------------------------------------------
 
+    def counters(self) -> dict[str, int]:
+        """Return ``mib`` and the counters of every segment and datagram."""
+        counts = defaultdict(int, self.mib)
+        counts["TcpRetransSegs"] += counts["TcpExtTCPSynRetrans"]
+        counts["TcpRetransSegs"] += sum(c.snd.retransmits for c in self._connections.values())
+        counts["TcpInSegs"] = self._segments_in
+        counts["TcpOutSegs"] = self._segments_out - counts["TcpRetransSegs"]
+        counts["UdpInDatagrams"] = self._udp.received
+        counts["UdpOutDatagrams"] = self._udp.sent
+        counts["IcmpMsgOutType8"] = self._ping.sent
+        return counts
+
     def sockets(self) -> tuple[SocketInfo, ...]:
         """Every socket: UDP by port, TCP listeners, then connections in order of creation."""
         rows = [
@@ -470,15 +500,16 @@ class SocketTable(LocalDelivery):
                     *(sock.receive_queue, 0, sock.local, sock.remote or Endpoint(0, 0)),
                     *(0, 0.0, 0),
                 ),
+                sock,
             )
             for sock in self._udp.all()
         ]
         for listener in self._listeners.values():
             queue, local = len(listener.accept_queue), listener.local
             info = TcpInfo(State.LISTEN, queue, listener.backlog, local, Endpoint(0, 0), 0, 0.0, 0)
-            rows.append(SocketInfo("tcp", info))
+            rows.append(SocketInfo("tcp", info, listener))
         rows += [
-            SocketInfo("tcp", connection.info())
+            SocketInfo("tcp", connection.info(), connection)
             for connection in self._connections.values()
             if connection.state is not State.CLOSED  # ended, about to be forgotten
         ]

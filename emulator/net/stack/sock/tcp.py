@@ -16,6 +16,7 @@ One long file, because it has everything that may change the state of a connecti
 from __future__ import annotations
 
 import errno
+from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
@@ -27,6 +28,8 @@ from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, SEQ_MASK, Segment
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+    from podwire.emulator.base.owner import Owner
 
 DEFAULT_MSS: Final = 536  # RFC 9293 section 3.7.1: when the peer names none
 MIN_MSS: Final = 48  # TCP_MIN_SND_MSS: so no peer can make us send tiny segments
@@ -92,6 +95,10 @@ class TcpInfo(NamedTuple):
     retransmits: int
 
 
+# The default of ``TcpConnection.mib``, for connections outside a socket table.
+_UNREAD_MIB: Final[dict[str, int]] = defaultdict(int)
+
+
 def _nothing() -> None:
     """The default of ``TcpConnection.notify``."""
 
@@ -123,10 +130,12 @@ class TcpConnection:
         "_wants_probe",
         "error",
         "local",
+        "mib",
         "mss",
         "notify",
         "opened_at",
         "orphan",
+        "owner",
         "queued_for_output",
         "rcv",
         "remote",
@@ -147,6 +156,8 @@ class TcpConnection:
         self.error = 0
         self.soft_error = 0
         self.orphan = False
+        self.owner: Owner | None = None
+        self.mib = _UNREAD_MIB
         self.wants_write_space = False
         self.notify: Callable[[], None] = _nothing
         self.schedule: Callable[[TcpConnection], None] = _nowhere
@@ -342,7 +353,7 @@ class TcpConnection:
         ack_ok = bool(flags & ACK) and segment.ack == snd.nxt & SEQ_MASK and snd.nxt > self._iss
         if flags & ACK and not ack_ok:
             if not flags & RST:
-                self._replies.append(Segment(segment.ack, 0, RST, 0))
+                self._send_reset(Segment(segment.ack, 0, RST, 0))
             return
         if flags & RST:
             if ack_ok:
@@ -384,7 +395,7 @@ class TcpConnection:
         window = segment.window << snd.scale
         if self.state is State.SYN_RECEIVED:
             if not una < ack <= snd.nxt:
-                self._replies.append(Segment(segment.ack, 0, RST, 0))
+                self._send_reset(Segment(segment.ack, 0, RST, 0))
                 return False
             self._establish(Input.SYN_ACKED, now)
             snd.start_window(window, seq, ack)
@@ -549,8 +560,10 @@ class TcpConnection:
         self._retries += 1
         if self._retries > limit:
             # The peer does not answer any more.
+            self.mib["TcpExtTCPAbortOnTimeout"] += 1
             self._end(self.soft_error or errno.ETIMEDOUT)
             return
+        self.mib["TcpExtTCPTimeouts"] += 1
         if self.state in (State.SYN_SENT, State.SYN_RECEIVED):
             snd.rtt.backoff += 1
             snd.rto_at = None
@@ -594,6 +607,8 @@ class TcpConnection:
 
     def _syn(self, now: float) -> Segment:
         snd = self.snd
+        if snd.nxt > self._iss:
+            self.mib["TcpExtTCPSynRetrans"] += 1
         snd.nxt = self._iss + 1
         if self._retries == 0:
             snd.time_syn(now)
@@ -632,9 +647,17 @@ class TcpConnection:
             self._ack_now = True
 
     def _reply(self, seq: int, flags: int) -> None:
-        self._replies.append(Segment(seq & SEQ_MASK, self.rcv.next & SEQ_MASK, flags, 0))
+        self._send_reset(Segment(seq & SEQ_MASK, self.rcv.next & SEQ_MASK, flags, 0))
+
+    def _send_reset(self, segment: Segment) -> None:
+        self.mib["TcpOutRsts"] += 1
+        self._replies.append(segment)
 
     def _end(self, error: int, *, transition: bool = True) -> None:
+        if self.state in (State.ESTABLISHED, State.CLOSE_WAIT):
+            self.mib["TcpEstabResets"] += 1
+        elif error and self.state in (State.SYN_SENT, State.SYN_RECEIVED):
+            self.mib["TcpAttemptFails"] += 1
         if transition:
             self._transition(Input.DELETE)
         self.error = error
@@ -643,6 +666,19 @@ class TcpConnection:
         self._acks_owed = 0
         self.snd.buffer.clear()
         self.notify()
+
+    def pending_timer(self) -> tuple[str, float, int] | None:
+        """Return the timer that ``ss -o`` shows: its name, its time, and the retries so far."""
+        snd = self.snd
+        if snd.rto_at is not None:
+            if snd.una == snd.nxt:
+                return "persist", snd.rto_at, self._probes
+            return "on", snd.rto_at, self._retries
+        if self._linger_at is not None:
+            return "timewait", self._linger_at, 0
+        if self._keepalive is not None:
+            return "keepalive", self._keepalive.at, self._keepalive.unanswered
+        return None
 
     def info(self) -> TcpInfo:
         """A snapshot for ``ss``."""

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Callable
 
+    from podwire.emulator.base.owner import Owner
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
 
@@ -73,6 +74,7 @@ class UdpSocket:
         "error",
         "local",
         "notify",
+        "owner",
         "remote",
         "reports",
         "want_reports",
@@ -85,6 +87,7 @@ class UdpSocket:
         self.notify: Callable[[], None] = _nothing
         self.error = 0
         self.drops = 0
+        self.owner: Owner | None = None
         self.want_reports = False
         self.reports: deque[IcmpReport] = deque(maxlen=MAX_REPORTS)
         self._queue: deque[Datagram] = deque()
@@ -137,7 +140,10 @@ class UdpSocket:
 class UdpSockets:
     """All UDP sockets of a namespace, found by port."""
 
-    def __init__(self, ns: SocketNamespace, rng: random.Random) -> None:
+    def __init__(self, ns: SocketNamespace, rng: random.Random, mib: dict[str, int]) -> None:
+        self._mib = mib
+        self.received = 0
+        self.sent = 0
         self._ns = ns
         self._rng = rng
         self._by_port: dict[int, list[UdpSocket]] = {}
@@ -212,20 +218,25 @@ class UdpSockets:
         data, offset = packet.data, packet.header_len
         length = udp.length_of(data, offset)
         if not length:
+            self._mib["UdpInErrors"] += 1
             is_short = packet.payload_len < udp.HEADER_LEN
             return Drop(DropReason.BAD_HEADER, "short UDP header" if is_short else "bad UDP length")
         if udp.is_corrupt(data, offset, length, packet.src, packet.dst):
+            self._mib["UdpInCsumErrors"] += 1
             return Drop(DropReason.BAD_CHECKSUM, "UDP")
         source = Endpoint(packet.src, packet.sport)
         sock = self.find(Endpoint(packet.dst, packet.dport), source)
         if sock is None:
+            self._mib["UdpNoPorts"] += 1
             return Drop(
                 DropReason.NO_SOCKET, f"udp port {packet.dport}", icmp=IcmpError.PORT_UNREACHABLE
             )
         if not sock.put(
             Datagram(data[offset + udp.HEADER_LEN : offset + length], source, packet.ttl)
         ):
+            self._mib["UdpRcvbufErrors"] += 1
             return Drop(DropReason.SOCKET_BUFFER_FULL, f"udp port {packet.dport}")
+        self.received += 1
         return None
 
     def icmp_error(self, report: IcmpReport) -> None:
@@ -258,6 +269,7 @@ class UdpSockets:
             src, remote.ip, udp.PROTO, datagram, ttl=ttl, ident=self._ident, frag=frag
         )
         raise_drop(self._ns.output(packet))
+        self.sent += 1
 
 
 def raise_drop(drop: Drop | None) -> None:

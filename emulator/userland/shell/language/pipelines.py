@@ -7,6 +7,7 @@ import signal
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.userland.shell.context import Pipe
 from podwire.emulator.userland.shell.language.redirection import reader_of
 from podwire.emulator.userland.shell.language.state import Job
@@ -65,6 +66,7 @@ async def start_job(shell: Interpreter, tree: AndOr) -> int:
     inner.state.conditions = 0
 
     async def run() -> int:
+        CURRENT_OWNER.set(Owner(inner.ctx.shell, pid, processes.running))
         try:
             return await inner.subshell(inner.and_or(tree))
         except BrokenPipeError:
