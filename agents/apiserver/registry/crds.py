@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.apiserver.config import GZIP
 from podwire.agents.apiserver.definitions import common_fields, metadata_types, shapes
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.kube.apimachinery import jsonpath
 from podwire.emulator.kube.apimachinery.cel.strategy import with_rules
 from podwire.emulator.kube.apimachinery.columns import AGE, NAME, Column, Printer, age_of
 from podwire.emulator.kube.apimachinery.objects import (
@@ -73,6 +72,8 @@ CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
 
 def _column_value(obj: Object, path: str) -> Any:
     """Return the first value that a column's JSONPath selects, or None."""
+    from podwire.emulator.kube.apimachinery import jsonpath  # keeps it out of the start
+
     try:
         return next(iter(jsonpath.values(path, obj)), None)
     except UsageError:

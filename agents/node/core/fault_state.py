@@ -11,7 +11,6 @@ import functools
 import itertools
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.net.faults import (
     MACHINE,
     POD,
@@ -30,10 +29,17 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
+    from podwire.emulator.kube.apimachinery import labels
     from podwire.emulator.net.faults import Fault
 
 MAX_PARSED_SELECTORS: Final = 256
-_parse_selector = functools.lru_cache(MAX_PARSED_SELECTORS)(labels.parse)
+
+
+@functools.lru_cache(MAX_PARSED_SELECTORS)
+def _parse_selector(text: str) -> labels.Selector:
+    from podwire.emulator.kube.apimachinery import labels  # few clusters have such a fault
+
+    return labels.parse(text)
 
 
 def matches(

@@ -79,6 +79,8 @@ class ComponentTable:
         import_aiohttp()
         import podwire.agents.pod_network
         import podwire.emulator.cluster.components.control_plane_process
+        import podwire.emulator.kube.apimachinery.quantity
+        import podwire.emulator.kube.client.heartbeats
         import podwire.emulator.kube.client.informer
         import podwire.etcd.client  # noqa: F401
 

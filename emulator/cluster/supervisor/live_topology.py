@@ -6,7 +6,6 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.net import events
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, ProcessFault
 
@@ -14,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net import events
     from podwire.emulator.net.topology import ActiveFault, State, Topology
 
 _FAULT_STATES: Final[Mapping[str, State]] = {
@@ -84,6 +84,8 @@ class LiveTopology:
 
     async def serve(self, call: Call) -> dict[str, Any]:
         """Wait for events after the version ``after``; without one, return a snapshot."""
+        from podwire.emulator.net import events  # most clusters have no reader
+
         after = call.param("after", int, None)
         history = self._history = self._history or events.History(self._observe())
         while not (found := history.since(after)):

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, cast
 
 from podwire.emulator.base.control_methods import SupervisorMethod
 from podwire.emulator.host.control.client import TypedClient
-from podwire.emulator.net import events
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -14,6 +13,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.net import events
 
 
 class SupervisorClient(TypedClient):
@@ -37,6 +37,8 @@ class SupervisorClient(TypedClient):
 
     async def topology_events(self, after: int | None) -> tuple[int, list[events.Event]]:
         """Wait for the events after a version (None: a snapshot); return the new one with them."""
+        from podwire.emulator.net import events  # few callers need it
+
         found = await self._call(SupervisorMethod.TOPOLOGY_EVENTS, after=after)
         return found["version"], [*map(events.from_json, found["events"])]
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import datetime
 import re
-import zoneinfo
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.go_duration import parse_duration_s
@@ -230,6 +229,8 @@ def time_zone(name: str) -> datetime.tzinfo:
     """A zone of the IANA's database, UTC for ""; raises ScheduleError if there is none."""
     if not name or name == "UTC":
         return datetime.UTC
+    import zoneinfo  # few CronJobs name a time zone
+
     try:
         return zoneinfo.ZoneInfo(name)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
