@@ -149,8 +149,10 @@ def test_services_function_for_nodes_and_pods(cluster: Podwire, protocol: str) -
         assert dial(cluster, host, number, "hostname", protocol=protocol, tries=20) == everyone
         ask = f"curl -s http://{host}:{number}/hostname"
         if protocol == "udp":
-            ask = f"printf hostname | nc -u -w 0.1 {host} {number}"
-        said = cluster.node("node-0", "sh", "-c", f"for i in $(seq 6); do {ask}; echo; done").out
+            ask = f"printf hostname | nc -u -w 3 {host} {number}"
+        # nc always waits for its full timeout, so the requests run concurrently.
+        script = f'for i in $(seq 6); do echo "$({ask})" & done; wait'
+        said = cluster.node("node-0", "sh", "-c", script).out
         assert len(said.split()) == 6
         assert set(said.split()) <= everyone
 
