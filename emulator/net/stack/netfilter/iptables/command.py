@@ -97,6 +97,7 @@ class Command:
         "specs",
         "table",
         "verbose",
+        "zeroes",
     )
 
     def __init__(self) -> None:
@@ -109,6 +110,8 @@ class Command:
         self.specs: tuple[RuleSpec, ...] = ()
         self.counters = (0, 0)
         self.verbose = False
+        # -Z was given, possibly with -L.
+        self.zeroes = False
         # numeric, exact, line-numbers as the letters n, x, 0
         self.listing: frozenset[str] = frozenset()
 
@@ -231,6 +234,8 @@ class CommandParser:
             letter = self._resolve_prefix(option, attached if equals else None)
             if letter is None:
                 return
+        if equals and letter not in _NEEDS_VALUE | _MAY_HAVE_VALUE:
+            raise ParameterError(f'unknown option "--{text}"')
         if equals:
             value = attached
         elif letter in _NEEDS_VALUE or (letter in _MAY_HAVE_VALUE and self._next_is_value()):
@@ -277,6 +282,8 @@ class CommandParser:
         self, loaded: Loaded[Match] | Loaded[Target], option: str, attached: str | None
     ) -> None:
         count = loaded.extension.options[option]
+        if attached is not None and not count:
+            raise ParameterError(f'unknown option "{option}={attached}"')
         values = [] if attached is None else [attached]
         while len(values) < count:
             if values and self._at >= len(self.words):
@@ -290,11 +297,11 @@ class CommandParser:
         if letter in COMMANDS:
             self._take_command(letter, value)
             return
+        if self._inverted and letter not in "sdpiof":
+            raise ParameterError(f"cannot have ! before -{_option_text(letter)}")
         if letter in "nx0":
             self._listing.add(letter)
             return
-        if self._inverted and letter not in "sdpiof":
-            raise ParameterError(f"cannot have ! before -{letter}")
         if letter in "sdpiojgc" and letter != "m":
             self._once("j" if letter == "g" else letter)
         match letter:
@@ -331,6 +338,11 @@ class CommandParser:
                 self._take_counters(value)
             case "v":
                 self._command.verbose = True
+            case "w" | "W" if value and not value.isdecimal():
+                # There is no lock to wait for, as with iptables-nft.
+                raise ParameterError("wait seconds not numeric")
+            case "M":
+                raise ParameterError("--modprobe is not emulated")
             case "6":
                 raise ParameterError("this is the IPv4 version of iptables; -6 is for ip6tables")
 
@@ -388,7 +400,12 @@ class CommandParser:
             raise ParameterError(f"unexpected '!' flag before --{_long_name(letter)}")
         if not (command.letter == "L" and letter == "Z"):
             command.letter = letter
+        if value and (letter in "Vh" or command.chain not in ("", value)):
+            if letter == "h":
+                raise ParameterError(f"help on `{value}' is not emulated")
+            raise BadArgumentError(f"Bad argument `{value}'")
         command.chain = value or command.chain
+        command.zeroes |= letter == "Z"
         if letter == "N":
             check_chain_name(value)
         elif letter == "E":
@@ -423,6 +440,10 @@ class CommandParser:
             raise ParameterError(
                 f"Illegal option `-{_option_text(min(self._listing))}' with this command"
             )
+        if "c" in self._seen and letter == "P":
+            raise ParameterError("-c with -P is not emulated")
+        if "c" in self._seen and letter not in "AIR":
+            raise ParameterError("Illegal option `-c' with this command")
         given = [word for word in "sdpiojf" if word in self._seen]
         if letter not in _RULE_COMMANDS:
             if given or self.loaded:

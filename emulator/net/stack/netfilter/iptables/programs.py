@@ -110,7 +110,7 @@ def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
             )
         if letter == "S":
             return render_rules(table, chain, command.rule_number, verbose=command.verbose)
-        return render_list(
+        text = render_list(
             table,
             chain,
             command.rule_number,
@@ -118,6 +118,10 @@ def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
             verbose=command.verbose,
             style=style,
         )
+        if command.zeroes:
+            command.letter = "Z"
+            text += _run(netfilter, command, style)
+        return text
     if letter == "C":
         edit = TableEdit(netfilter.table(command.table), netfilter.sets)
         for spec in command.specs:
@@ -188,6 +192,8 @@ def run_iptables_restore(
     while words:
         word = words.pop(0)
         name, _, attached = word.partition("=")
+        if name not in ("--table", "--wait", "--wait-interval"):
+            name = word
         if name in ("-n", "--noflush"):
             noflush = True
         elif name in ("-c", "--counters"):
@@ -196,11 +202,13 @@ def run_iptables_restore(
             test = True
         elif name in ("-T", "--table"):
             only = attached or (words.pop(0) if words else "")
+            if only not in TABLES:
+                return CommandResult(1, "", f"{program}: table '{only}' does not exist\n")
         elif name in ("-w", "--wait", "-W", "--wait-interval"):
             if not attached and words and words[0].isdigit():
                 words.pop(0)
         elif name in ("-v", "--verbose"):
-            continue
+            return CommandResult(1, "", f"{program}: {word} is not emulated\n")
         elif name in ("-V", "--version"):
             return CommandResult(0, f"{program} {style.version}\n", "")
         else:

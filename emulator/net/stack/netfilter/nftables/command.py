@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 VERSION: Final = "nftables v1.0.6 (Lester Gooch #5)\n"
 FAMILIES: Final = ("ip", "ip6", "inet", "arp", "bridge", "netdev")
 _TERSE: Final = ("-t", "--terse")
-# Options that change nothing here: no rule has a counter, a name of a service or a user's name.
-_IGNORED: Final = ("-s", "--stateless", "-S", "--service", "-N", "--reversedns", "-u", "--guid")
+# Options that change nothing here: no rule has a counter or a user's name.
+_IGNORED: Final = ("-s", "--stateless", "-u", "--guid")
 _SUPPORTED: Final = (
     "list ruleset|tables|chains|sets|maps [FAMILY], list table|chain|set|map [FAMILY] TABLE [NAME],"
     " flush ruleset, flush table and delete table"
@@ -40,11 +40,11 @@ def run_nft(netfilter: Netfilter, argv: Sequence[str]) -> CommandResult:
     """Run ``nft`` with these arguments."""
     options = [word for word in argv if word.startswith("-")]
     words = " ".join(word for word in argv if not word.startswith("-")).rstrip("; ").split()
-    if any(option in ("-v", "--version") for option in options):
+    if list(argv) in (["-v"], ["--version"]):
         return CommandResult(0, VERSION, "")
     for option in options:
         if option not in (*_TERSE, *_IGNORED):
-            return CommandResult(1, "", f"nft: {option} is not supported here\n")
+            return CommandResult(1, "", f"nft: {option} is not emulated\n")
     if not words:
         return CommandResult(1, "", "nft: no command specified\n")
     listing = Listing(netfilter.clock(), terse=any(option in _TERSE for option in options))
@@ -83,11 +83,13 @@ class _Program:
             case "list", "chain" | "set" | "map":
                 return self._list_one(what)
             case "flush", "ruleset":
-                for name in list(self._tables):
+                self._end(self._next)
+                for name in list(self._tables) if self._family in ("", "ip") else ():
                     self._ruleset.delete_table(name)
                 return ""
             case "flush" | "delete", "table":
                 name = self._table(self._next).name
+                self._end(self._next + 1)
                 change = self._ruleset.flush_table
                 if verb == "delete":
                     change = self._ruleset.delete_table

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 VERSION: Final = "ipset v7.17, protocol version: 7\n"
 _HELP: Final = "Try `ipset help' for more information."
+_QUIET: Final = ("-q", "-quiet", "--quiet")
 _ALIASES: Final = {
     "n": "create",
     "new": "create",
@@ -35,6 +36,12 @@ _COMMANDS: Final = (
     *("create", "add", "del", "test", "destroy", "list", "save", "restore", "flush"),
     *("rename", "swap", "version", "help"),
 )
+# ``create`` and ``add`` check their options themselves.
+_MAX_ARGUMENTS: Final = {
+    **dict.fromkeys(("restore", "version", "help"), 0),
+    **dict.fromkeys(("list", "save", "destroy", "flush"), 1),
+    **dict.fromkeys(("del", "test", "rename", "swap"), 2),
+}
 
 
 class CommandLineError(UsageError):
@@ -48,7 +55,8 @@ def run_ipset(sets: IpSets, argv: Sequence[str], stdin: str = "") -> CommandResu
     except CommandLineError as error:
         return CommandResult(2, "", f"ipset v7.17: {error}\n{_HELP}\n")
     except UsageError as error:
-        return CommandResult(1, "", f"ipset v7.17: {error}\n")
+        is_quiet = any(word in _QUIET for word in argv)
+        return CommandResult(1, "", "" if is_quiet else f"ipset v7.17: {error}\n")
 
 
 class _Line:
@@ -69,16 +77,19 @@ class _Line:
                 self.terse = True
             elif word in ("-n", "-name", "--name"):
                 self.names = True
-            elif word in ("-q", "-quiet", "--quiet"):
+            elif word in _QUIET:
                 self.quiet = True
             elif word in ("-o", "-output", "--output"):
-                self.output = rest.pop(0) if rest else "plain"
+                if not rest:
+                    raise CommandLineError(f"Missing mandatory argument to option {word}")
+                self.output = rest.pop(0)
             else:
                 self.words.append(word)
 
 
 def _run(sets: IpSets, argv: list[str], stdin: str) -> CommandResult:
     if argv[:1] in (["--version"], ["-v"], ["-V"], ["version"], ["-version"]):
+        _reject_extra("version", argv[1:])
         return CommandResult(0, VERSION, "")
     line = _Line(argv)
     if not line.words:
@@ -89,10 +100,9 @@ def _run(sets: IpSets, argv: list[str], stdin: str) -> CommandResult:
     command = _ALIASES.get(word) or next((c for c in _COMMANDS if c.startswith(word)), "")
     if not command:
         raise CommandLineError(f"No command specified: unknown argument {word}")
+    _reject_extra(command, words)
     if command == "help":
         return CommandResult(0, f"{VERSION}Usage: ipset [options] COMMAND\n", "")
-    if command in ("list", "save", "destroy", "flush") and len(words) > 1:
-        raise CommandLineError(f"Unknown argument {words[1]}")
     if command in ("list", "save"):
         return CommandResult(0, _show(sets, line, command, words), "")
     if command == "restore":
@@ -102,6 +112,12 @@ def _run(sets: IpSets, argv: list[str], stdin: str) -> CommandResult:
         return _test(sets, words, quiet=line.quiet)
     _change(sets, command, words, exist=line.exist)
     return CommandResult(0, "", "")
+
+
+def _reject_extra(command: str, words: list[str]) -> None:
+    most = _MAX_ARGUMENTS.get(command, len(words))
+    if len(words) > most:
+        raise CommandLineError(f"Unknown argument {words[most]}")
 
 
 def _take(words: list[str], command: str, count: int) -> list[str]:
@@ -160,6 +176,8 @@ def _create(sets: IpSets, name: str, kind: str, words: list[str], *, exist: bool
         if not rest:
             raise CommandLineError(f"Missing mandatory argument of option `{option}'")
         value = rest.pop(0)
+        if (option == "range") is not (kind == "bitmap:port"):
+            raise CommandLineError(f"Unknown argument: `{option}'")
         match option:
             case "family":
                 if value not in ("inet", "-4"):
@@ -172,7 +190,8 @@ def _create(sets: IpSets, name: str, kind: str, words: list[str], *, exist: bool
                 low, _, high = value.partition("-")
                 ports = _number(low), _number(high)
             case "bucketsize" | "initval":
-                continue
+                # They only tune the hash table, and every saved set has them.
+                _number(value)
             case _:
                 raise CommandLineError(f"Unknown argument: `{option}'")
     if kind == "bitmap:port" and ports is None:
@@ -221,11 +240,12 @@ def _restore(sets: IpSets, text: str, *, exist: bool) -> None:
         if not words or words[0].startswith("#") or words == ["COMMIT"]:
             continue
         options = _Line(words)
-        word, *rest = options.words
+        word, *rest = options.words or words
         command = _ALIASES.get(word, word)
         if command not in _COMMANDS:
             raise CommandLineError(f"No command specified: unknown argument {word}")
         try:
+            _reject_extra(command, rest)
             _change(sets, command, rest, exist=exist or options.exist)
         except UsageError as error:
             raise UsageError(f"Error in line {number}: {error}") from error

@@ -11,7 +11,7 @@ from podwire.emulator.userland.shell.input import read_input
 
 
 async def ipset(ctx: ShellContext, argv: list[str]) -> int:
-    """Run one command, or with ``restore`` those on standard input or in a file."""
+    """Run one command, or with ``restore`` those on standard input; ``-file`` replaces a stream."""
     words, text = list(argv[1:]), ""
     path = ""
     for option in ("-file", "-f", "--file"):
@@ -30,7 +30,18 @@ async def ipset(ctx: ShellContext, argv: list[str]) -> int:
             ctx.err(f"ipset v7.17: Cannot open {path}: {os_error_text(error)}\n")
             return 1
         text = data.decode("utf-8", "replace")
-    return print_result(ctx, run_ipset(ctx.ns.netfilter.sets, words, text))
+        path = ""
+    result = run_ipset(ctx.ns.netfilter.sets, words, text)
+    if not path or result.exit_code:
+        return print_result(ctx, result)
+    try:
+        if result.stdout or {"save", "-S", "list", "-L"} & set(words):
+            ctx.files.write(ctx.path(path), result.stdout.encode())
+    except OSError as error:
+        ctx.err(f"ipset v7.17: Cannot open {path} for writing: {os_error_text(error)}\n")
+        return 1
+    ctx.err(result.stderr)
+    return 0
 
 
 COMMAND: Final = Command(ipset, usage="ipset COMMAND [SETNAME] [ENTRY]", interruptible=True)

@@ -10,10 +10,18 @@ from podwire.emulator.userland.shell.context import Command, ShellContext, os_er
 from podwire.emulator.userland.shell.input import read_input
 
 
+def _ends_with_file(words: list[str]) -> bool:
+    before, last = ["", "", *words][-2:]
+    is_value = before in ("-T", "--table") or (
+        before.startswith(("-w", "-W", "--wait")) and last.isdigit()
+    )
+    return bool(last) and not last.startswith("-") and not is_value
+
+
 async def iptables_restore(ctx: ShellContext, argv: list[str]) -> int:
     """Load rules from standard input, or from the file in the last argument."""
     words = list(argv[1:])
-    if words and not words[-1].startswith("-") and words[-1].startswith("/"):
+    if _ends_with_file(words):
         path = words.pop()
         try:
             data = ctx.files.read(ctx.path(path))
