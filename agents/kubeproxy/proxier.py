@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Wanted
 from podwire.emulator.kube.client.meta import join_key
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.packet import UDP
 
 if TYPE_CHECKING:
@@ -28,6 +29,13 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 
+# What upstream sets when it starts, on a node with up to four CPUs.
+CONNTRACK_SYSCTLS: Final = {
+    settings.MAX: 131072,
+    settings.TCP_ESTABLISHED_TIMEOUT: 86400,
+    settings.TCP_CLOSE_WAIT_TIMEOUT: 3600,
+}
+
 
 class NodeNamespace(Protocol):
     """What kube-proxy uses of a node's root namespace."""
@@ -43,6 +51,8 @@ class Proxier:
 
     def __init__(self, namespace: NodeNamespace, node: NodeConfig) -> None:
         self._netfilter = namespace.netfilter
+        for name, value in CONNTRACK_SYSCTLS.items():
+            namespace.sysctl[name] = value
         self._node = node
         self._wanted: dict[PortId, Wanted] = {}
         self._ports_of: dict[str, list[PortId]] = {}

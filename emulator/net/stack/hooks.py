@@ -6,7 +6,7 @@ import enum
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from podwire.emulator.net.stack.packet import Drop, Packet
+    from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 
 
 class Hook(enum.IntEnum):
@@ -46,6 +46,12 @@ class NamespaceView(Protocol):
 
     def primary_address(self, dev: str, dst: int) -> int | None:
         """The address MASQUERADE takes on ``dev`` for a packet to ``dst``; None if it has none."""
+
+    def route_mtu(self, dst: int) -> int:
+        """The path MTU to ``dst``, in bytes."""
+
+    def route_rejection(self, dst: int) -> DropReason | None:
+        """Why packets to ``dst`` cannot be sent; None if they can."""
 
     def invalidate_flows(self) -> None:
         """Called whenever a rule, policy or translation changes: cached flows are void."""

@@ -96,7 +96,15 @@ class Kernel:
 
     def new_netfilter(self, ns: NetNs) -> Netfilter:
         """The packet filter of a new namespace."""
-        return Netfilter(ns, clock=self.clock, rng=self.rng, netns=ns.name)
+        return Netfilter(
+            ns,
+            clock=self.clock,
+            rng=self.rng,
+            netns=ns.name,
+            sysctl=ns.sysctl,
+            root_sysctl=self._namespaces.get(ROOT, ns).sysctl,
+            log=self.log,
+        )
 
     def new_sockets(self, ns: NetNs) -> SocketTable:
         """The sockets of a new namespace."""

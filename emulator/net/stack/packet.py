@@ -106,6 +106,7 @@ class Packet:
         "header_len",
         "in_dev",
         "mark",
+        "nf_trace",
         "physdev_in",
         "proto",
         "sport",
@@ -129,6 +130,8 @@ class Packet:
         self.mark = 0
         self.ct: Connection | None = None
         self.ct_reply = False
+        # Set by -j TRACE.
+        self.nf_trace = False
         self.in_dev = in_dev
         self.physdev_in = ""
         self.gso_size = gso_size

@@ -6,7 +6,7 @@ import struct
 from typing import Final, NamedTuple
 
 from podwire.emulator.base.errors import WireError
-from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire.checksum import adjust, checksum, pseudo_header_sum
 
 HEADER_LEN: Final = 20
 PROTO: Final = 6
@@ -159,13 +159,40 @@ def ack_of(data: bytes, at: int) -> int:
 
 def has_option(data: bytes, at: int, wanted: int) -> bool:
     """Return True if the header has an option of the given kind."""
+    return _find_option(data, at, wanted) is not None
+
+
+def _find_option(data: bytes, at: int, wanted: int) -> int | None:
     end = min(at + header_length(data, at), len(data))
     at += HEADER_LEN
     while at < end:
         kind = data[at]
         if kind == wanted:
-            return True
+            return at
         if kind == OPT_END:
-            return False
+            return None
         at += 1 if kind == OPT_NOP or at + 1 >= end else max(data[at + 1], 2)
-    return False
+    return None
+
+
+def other_fields(data: bytes, at: int) -> tuple[int, int, int]:
+    """Return the reserved bits, the window and the urgent pointer of a complete header."""
+    _, _, _, _, offset, _, window, _, urgent = _HEADER.unpack_from(data, at)
+    return offset & 0xF, window, urgent
+
+
+def with_lower_mss(data: bytes, at: int, mss: int) -> bytes:
+    """Lower the MSS option to ``mss`` and adjust the checksum; a smaller one, or none, is kept."""
+    position = _find_option(data, at, OPT_MSS)
+    end = min(at + header_length(data, at), len(data))
+    if position is None or position + 4 > end or data[position + 1] != 4:
+        return data
+    old = int.from_bytes(data[position + 2 : position + 4], "big")
+    if old <= mss:
+        return data
+    # A value at an odd offset is in the sum with its bytes swapped.
+    shift = 8 * ((position - at) & 1)
+    sum_at = at + CHECKSUM_OFFSET
+    value = adjust(int.from_bytes(data[sum_at : sum_at + 2], "big"), old << shift, mss << shift)
+    head = data[:sum_at] + value.to_bytes(2, "big") + data[sum_at + 2 : position + 2]
+    return head + mss.to_bytes(2, "big") + data[position + 4 :]

@@ -187,6 +187,13 @@ COMMANDS = r"""
 -t mangle -A PREROUTING -j CONNMARK --restore-mark --nfmask 0xf0 --ctmask 0x0f
 -t mangle -A PREROUTING -m connmark ! --mark 5/0xf -j CONNMARK --save-mark
 -t mangle -A PREROUTING -j LOG --log-prefix "a b " --log-level debug --log-uid
+-t mangle -A FORWARD -p tcp --syn -j TCPMSS --set-mss 1200
+-t mangle -A FORWARD -p tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu
+-t mangle -A PREROUTING -p tcp --syn -j TCPMSS --clamp-mss-to-pmtu
+-t mangle -A FORWARD -j TCPMSS --set-mss 1200
+-t mangle -A FORWARD -p tcp -j TCPMSS --set-mss 70000
+-t mangle -A FORWARD -p tcp -j TCPMSS
+-t raw -A PREROUTING -p icmp -j TRACE
 -t mangle -A PREROUTING ! -f -p tcp -m tcp -m comment --comment a -m tcp --dport 5 -j RETURN
 -t nat -A PREROUTING -p tcp -j DNAT --to 1.2.3.4-1.2.3.9:80-90 --random --persistent
 -t nat -A PREROUTING -p tcp -j DNAT --to :80

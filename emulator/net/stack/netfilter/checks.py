@@ -63,8 +63,8 @@ class _Links(NamedTuple):
             if spec.target is None:
                 if chain := spec.next_chain:
                     jumps[chain] = None
-            elif spec.target.chains:
-                limits[spec.target.chains] = None
+            elif allowed := spec.target.allowed_chains():
+                limits[allowed] = None
         return cls(tuple(jumps), tuple(limits))
 
     @classmethod

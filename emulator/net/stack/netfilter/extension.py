@@ -71,6 +71,11 @@ class RuleEnvironment(Protocol):
     sets: IpSets
     notes: dict[str, str]
 
+    def log_packet(
+        self, prefix: str, packet: Packet, in_dev: str, out_dev: str, level: int, flags: int
+    ) -> None:
+        """Write a packet to the kernel log."""
+
 
 class Extension:
     """Base of all matches and targets.
@@ -155,6 +160,10 @@ class Target(Extension):
     # Where the kernel allows it; empty means everywhere.
     tables: ClassVar[frozenset[str]] = frozenset()
     chains: ClassVar[frozenset[str]] = frozenset()
+
+    def allowed_chains(self) -> frozenset[str]:
+        """Return ``chains``, unless they depend on the options."""
+        return self.chains
 
     def compile(self, env: RuleEnvironment) -> Action:
         raise AssertionError(f"{type(self).__name__} has no compile")

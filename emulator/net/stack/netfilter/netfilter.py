@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.hooks import Hook, NamespaceView, PacketFilter
+from podwire.emulator.net.stack.kernel_log import KernelLog
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     CONFIRMED,
     CT_NEW,
@@ -29,7 +30,8 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     is_plain,
 )
 from podwire.emulator.net.stack.netfilter.conntrack.nat import Nat, describe_nat
-from podwire.emulator.net.stack.netfilter.conntrack.table import NF_CONNTRACK_MAX, ConntrackTable
+from podwire.emulator.net.stack.netfilter.conntrack.settings import LOG_ALL_NETNS
+from podwire.emulator.net.stack.netfilter.conntrack.table import ConntrackTable
 from podwire.emulator.net.stack.netfilter.edit import TableEdit
 from podwire.emulator.net.stack.netfilter.iptables.forms import FORMS
 from podwire.emulator.net.stack.netfilter.iptables.restore import restore, restore_in_steps
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
 
 _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
+_DEFAULTS: Final[Mapping[str, int]] = {}
 _ENTERS: Final = (Hook.PREROUTING, Hook.OUTPUT)
 _LEAVES: Final = (Hook.INPUT, Hook.POSTROUTING)
 
@@ -87,17 +90,25 @@ class Netfilter(PacketFilter):
         clock: Callable[[], float],
         rng: random.Random,
         netns: str = "",
-        conntrack_max: int = NF_CONNTRACK_MAX,
+        sysctl: Mapping[str, int] = _DEFAULTS,
+        root_sysctl: Mapping[str, int] = _DEFAULTS,
+        log: KernelLog | None = None,
     ) -> None:
-        """``clock`` gives seconds; ``netns`` names the namespace in traces."""
+        """``clock`` gives seconds; ``netns`` names the namespace in traces.
+
+        ``sysctl`` and ``root_sysctl`` are the changed settings of this and of the root namespace.
+        """
         self.view = view
         self.clock = clock
         self.rng = rng
         self.netns = netns
+        self.log = log or KernelLog(clock)
+        self._is_root = sysctl is root_sysctl
+        self._root_sysctl = root_sysctl
         # The tables as they are; ``tables`` has what waits, too.
         self.made_tables: dict[str, Table] = {}
         self._waiting: Callable[[], None] | None = None
-        self.conntrack = ConntrackTable(clock, limit=conntrack_max)
+        self.conntrack = ConntrackTable(clock, sysctl, root_sysctl)
         self.nat = Nat(self.conntrack, rng)
         self.recent = RecentLists()
         self.sets = IpSets(rng=rng, changed=view.invalidate_flows, references=self._set_references)
@@ -136,6 +147,7 @@ class Netfilter(PacketFilter):
                     packet, local=hook is Hook.OUTPUT, looped=in_dev == "lo"
                 )
                 if drop is not None:
+                    self.log.write_limited("nf_conntrack: table full, dropping packet")
                     return drop
                 self._note_tracking(packet)
             if self._waiting is not None and packet.proto == TCP and ct_state(packet) == CT_NEW:
@@ -220,9 +232,7 @@ class Netfilter(PacketFilter):
                 if drop is not None:
                     return drop
             if not connection.status & done:
-                drop = self.nat.setup_null(connection, source=source)
-                if drop is not None:
-                    return drop
+                self.nat.setup_null(connection, source=source)
         if packet.trace is None:
             return self.nat.apply(packet, source=source)
         before = packet.data
@@ -231,6 +241,21 @@ class Netfilter(PacketFilter):
             detail = f"{_HOOK_NAMES[hook]} {describe_nat(before, packet, source=source)}"
             packet.trace.step(self.netns, "nat", detail, packet)
         return drop
+
+    def log_packet(
+        self, prefix: str, packet: Packet, in_dev: str, out_dev: str, level: int, flags: int
+    ) -> None:
+        """Write a packet to the kernel log; as in Linux, other namespaces need a sysctl."""
+        if not self._is_root and not self._root_sysctl.get(LOG_ALL_NETNS):
+            return
+        # Few nodes ever log a packet.
+        from podwire.emulator.net.stack.netfilter import packet_log
+
+        if packet.flow is not None:
+            packet.flow.cacheable = False
+        self.log.write(
+            prefix + packet_log.describe_packet(packet, in_dev, out_dev, flags, None), level
+        )
 
     # -- tables ----------------------------------------------------------------------------------
 

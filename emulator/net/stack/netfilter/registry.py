@@ -41,7 +41,9 @@ from podwire.emulator.net.stack.netfilter.targets.plain import (
     MarkTarget,
     NotrackTarget,
     RejectTarget,
+    TraceTarget,
 )
+from podwire.emulator.net.stack.netfilter.targets.tcpmss import TcpmssTarget
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP
 
 if TYPE_CHECKING:
@@ -83,6 +85,8 @@ TARGETS: Final[dict[str, type[Target]]] = {
         RedirectTarget,
         RejectTarget,
         SnatTarget,
+        TcpmssTarget,
+        TraceTarget,
     )
 }
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.stack.kernel_log import WARNING
 from podwire.emulator.net.stack.netfilter.extension import (
     ACCEPT_VERDICT,
     Action,
@@ -39,6 +40,9 @@ INDEX_MIN_RULES = 8
 # Merged rule lists kept a chain: one for each (address, port) pair that occurs in its rules and in
 # traffic.  Scans over all ports of all addresses must not fill the memory.
 MAX_MERGED: Final = 4096
+
+# TRACE logs with all details: sequence numbers, options and the user.
+_TRACE_FLAGS: Final = 15
 
 CONTINUE, VERDICT, JUMP, GOTO, ACTION = range(5)
 _DESCENDS: Final = (JUMP, GOTO)
@@ -166,6 +170,8 @@ class Walker:
         """Walk a built-in chain; its policy decides if no rule does."""
         verdict = self._walk(table, chain, packet, in_dev, out_dev)
         if verdict is None:
+            if packet.nf_trace:
+                self._log(table, chain, f"policy:{len(chain.rules) + 1}", packet, in_dev, out_dev)
             counter = chain.counter
             counter.packets += 1
             counter.bytes += len(packet.data)
@@ -199,6 +205,9 @@ class Walker:
                     flow.counters.append(counter)
                 if packet.trace is not None:
                     packet.trace.step(self._netns, "hook", compiled.text(entry, notes), packet)
+                if packet.nf_trace:
+                    place = f"rule:{compiled.rules.index(entry) + 1}"
+                    self._log(table, chain, place, packet, in_dev, out_dev)
                 kind = entry.kind
                 if kind == CONTINUE:
                     continue
@@ -222,7 +231,15 @@ class Walker:
                             detail=f"{compiled.text(entry, notes)} ({verdict.detail})"
                         )
                     return verdict
+        if packet.nf_trace and not chain.policy:
+            self._log(table, chain, f"return:{len(compiled.rules) + 1}", packet, in_dev, out_dev)
         return None
+
+    def _log(
+        self, table: Table, chain: Chain, place: str, packet: Packet, in_dev: str, out_dev: str
+    ) -> None:
+        prefix = f"TRACE: {table.name}:{chain.name}:{place} "
+        self._env.log_packet(prefix, packet, in_dev, out_dev, WARNING, _TRACE_FLAGS)
 
 
 def compile_chain(chain: Chain, table: Table, env: RuleEnvironment) -> CompiledChain:

@@ -224,7 +224,8 @@ def test_long_lived_connections_do_not_prevent_eviction_from_a_full_table() -> N
         net.settle()
     assert len(table) == EARLY_DROP_RANGE + 1
     sock = root.sockets.udp_bind(0, 5000)
-    table.limit = len(table) + 8
+    root.sysctl["net.netfilter.nf_conntrack_max"] = len(table) + 8
+    root.sysctl["net.netfilter.nf_conntrack_buckets"] = 16
     for number in range(20):
         sock.send(b"?", Endpoint(parse_ip("172.17.4.202"), 9000 + number))
     assert len(table) == table.limit

@@ -11,6 +11,7 @@ from podwire.emulator.net.addr import Prefix, parse_ip
 from podwire.emulator.net.stack.flow_cache.log import FlowLog
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.netfilter import Netfilter, run_conntrack, run_iptables
+from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.netfilter.conntrack.connection import ASSURED, SEEN_REPLY
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import TcpState
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason, IcmpError, Packet
@@ -73,7 +74,7 @@ class Node:
             clock=lambda: self.now,
             rng=random.Random(7),
             netns="w1",
-            conntrack_max=conntrack_max,
+            root_sysctl={settings.MAX: conntrack_max, settings.BUCKETS: 16},
         )
         if rules:
             self.netfilter.restore(rules)
@@ -293,6 +294,7 @@ def test_a_full_port_range_is_a_named_drop() -> None:
     assert [isinstance(r, Drop) for r in results] == [False, False, True]
     assert isinstance(results[2], Drop)
     assert results[2].reason is DropReason.NAT_EXHAUSTED
+    assert " insert_failed=1 drop=1 " in run_conntrack(node.netfilter, ["-S"]).stdout
 
 
 def test_echo_identifiers_are_translated_like_ports() -> None:

@@ -123,7 +123,8 @@ def test_a_full_conntrack_table_is_reported() -> None:
     root, messages = net.kernels[0].root, reports(net)
     net.pod(0, 2)
     restore(root.netfilter, "*nat\n-A POSTROUTING -j MASQUERADE\nCOMMIT\n")
-    root.netfilter.conntrack.limit = 0
+    root.sysctl["net.netfilter.nf_conntrack_max"] = 1
+    assert net.ping(root, "127.0.0.1") is not None
     assert net.ping(root, "10.2.1.2") is None
     assert messages[0].startswith("conntrack table is full")
 

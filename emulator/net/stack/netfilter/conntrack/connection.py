@@ -17,8 +17,6 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
 from podwire.emulator.net.wire import icmpv4, tcp, udp
 
-GENERIC_TIMEOUT_S: Final = 600.0
-UDP_STREAM_TIMEOUT_S: Final = 120.0
 # Traffic both ways for longer than this makes UDP a stream (nf_conntrack_proto_udp.c).
 UDP_STREAM_AFTER_S: Final = 2.0
 
@@ -112,7 +110,7 @@ class Connection:
         self.last_segment = Segment.NONE
         self.last_reply = False
         self.last_end = 0
-        self.timeout_s = GENERIC_TIMEOUT_S
+        self.timeout_s = 0.0
         self.expire_at = now
         self.stream_at = now + UDP_STREAM_AFTER_S
         self.steady = False
@@ -127,8 +125,8 @@ class Connection:
         if not self.steady or now >= self.expire_at:
             return False
         if self.proto == UDP and now >= self.stream_at and not self.status & ASSURED:
-            self.status |= ASSURED
-            self.timeout_s = UDP_STREAM_TIMEOUT_S
+            # It becomes a stream, which has another timeout and is an event.
+            return False
         self.expire_at = now + self.timeout_s
         side = 1 if reply else 0
         self.packets[side] += packets

@@ -69,27 +69,23 @@ class Nat:
         self._table = table
         self._rng = rng
 
-    def setup(self, connection: Connection, wanted: NatRange, *, source: bool) -> Drop | None:
-        """Bind one end of an unconfirmed connection to a tuple within ``wanted``."""
+    def setup(self, connection: Connection, wanted: NatRange, *, source: bool) -> None:
+        """Bind one end of an unconfirmed connection to a tuple within ``wanted``.
+
+        If none is free it gets a taken one and fails when it is confirmed, as in Linux.
+        """
         current = connection.reply.inverse()
         chosen = self._unique_tuple(connection, current, wanted, source=source)
-        # A destination that is taken may still become unique by the source port chosen later.
-        if source and not self._free(chosen, connection):
-            return Drop(
-                DropReason.NAT_EXHAUSTED,
-                "nf_nat: no free port for this connection in the rule's range",
-            )
         if chosen != current:
             connection.reply = chosen.inverse()
             connection.status |= SRC_NAT if source else DST_NAT
         connection.status |= SRC_NAT_DONE if source else DST_NAT_DONE
-        return None
 
-    def setup_null(self, connection: Connection, *, source: bool) -> Drop | None:
+    def setup_null(self, connection: Connection, *, source: bool) -> None:
         """Keep the address; take another port only if the tuple is taken."""
         reply = connection.reply
         ip = reply.dst if source else reply.src
-        return self.setup(connection, NatRange(ip, ip), source=source)
+        self.setup(connection, NatRange(ip, ip), source=source)
 
     def apply(self, packet: Packet, *, source: bool) -> Drop | None:
         """Rewrite one end of a packet according to its connection's tuples."""

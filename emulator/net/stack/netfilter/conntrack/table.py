@@ -11,15 +11,16 @@ Packets without a connection are INVALID, or UNTRACKED if a rule of the raw tabl
 
 from __future__ import annotations
 
+import enum
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     ASSURED,
     CONFIRMED,
     DYING,
     SEEN_REPLY,
     STEADY,
-    UDP_STREAM_TIMEOUT_S,
     UNTRACKED,
     Connection,
     Tuple,
@@ -31,9 +32,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
 )
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     RST,
-    TIMEOUT_S,
     TRANSITIONS,
-    UNACKNOWLEDGED_TIMEOUT_S,
     Segment,
     TcpState,
     segment_kind,
@@ -42,34 +41,39 @@ from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Drop, DropReason
 from podwire.emulator.net.wire import icmpv4, tcp
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from podwire.emulator.net.stack.packet import Packet
 
 # Other modules import Connection from here.
-__all__ = ["NF_CONNTRACK_MAX", "Connection", "ConntrackStatistics", "ConntrackTable"]
+__all__ = ["Connection", "ConntrackStatistics", "ConntrackTable", "Event"]
 
-# net.netfilter.nf_conntrack_max.  Linux takes 65536 on a machine of 1 GiB and 262144 above 4 GiB;
-# an entry costs about 1 kB here, so a full table is 64 MB of one node process.
-NF_CONNTRACK_MAX: Final = 65536
-# Entries considered for removal when the table is full (Linux: NF_CT_EVICTION_RANGE buckets of 8).
+# A full table looks for an entry to evict in 8 hash buckets (NF_CT_EVICTION_RANGE), and each entry
+# is in two buckets.
+EARLY_DROP_BUCKETS: Final = 16
+# The most entries it looks at, however few buckets there are.
 EARLY_DROP_RANGE: Final = 64
 # Lookups ignore expired entries, so a sweep only frees memory; once a second is plenty.
 SWEEP_INTERVAL_S: Final = 1.0
+_DATAGRAM_TIMEOUTS: Final = {UDP: settings.UDP_TIMEOUT, ICMP: settings.ICMP_TIMEOUT}
 
-ICMP_TIMEOUT_S: Final = 30.0
-UDP_TIMEOUT_S: Final = 30.0
+
+class Event(enum.Enum):
+    """What happened to an entry of the table."""
+
+    NEW = enum.auto()
+    UPDATE = enum.auto()
+    DESTROY = enum.auto()
 
 
 class ConntrackStatistics:
-    """The counters of ``conntrack -S``."""
+    """The counters of ``conntrack -S``; ``found`` counts the tuples that NAT found taken."""
 
-    __slots__ = ("drop", "early_drop", "found", "insert", "insert_failed", "invalid")
+    __slots__ = ("drop", "early_drop", "found", "insert_failed", "invalid")
 
     def __init__(self) -> None:
         self.found = 0
         self.invalid = 0
-        self.insert = 0
         self.insert_failed = 0
         self.drop = 0
         self.early_drop = 0
@@ -78,20 +82,44 @@ class ConntrackStatistics:
 class ConntrackTable:
     """All confirmed connections of a namespace, each under both of its tuples."""
 
-    def __init__(self, clock: Callable[[], float], *, limit: int = NF_CONNTRACK_MAX) -> None:
+    def __init__(
+        self,
+        clock: Callable[[], float],
+        sysctl: Mapping[str, int],
+        root_sysctl: Mapping[str, int],
+    ) -> None:
+        """``sysctl`` and ``root_sysctl`` have the settings that differ from the defaults."""
         self._clock = clock
+        self._sysctl = sysctl
+        self._root_sysctl = root_sysctl
         self._by_tuple: dict[Tuple, tuple[Connection, bool]] = {}
         self._connections: dict[int, Connection] = {}
         self._next_ident = 1
         # The entries that a full table considers next for removal: a copy, renewed when it is used
         # up.
         self._removal_candidates: Iterator[Connection] = iter(())
+        self._removal_credit = 0.0
         self._sweep_at: float | None = None
         # The newest unconfirmed connection: an ICMP error or RST the stack sends in reply to its
         # first packet belongs to it (the kernel attaches the connection by nf_ct_attach).
         self._newest: Connection | None = None
-        self.limit = limit
         self.statistics = ConntrackStatistics()
+        # Those of ``conntrack -E``.
+        self.listeners: list[Callable[[Event, Connection], None]] = []
+
+    @property
+    def limit(self) -> int:
+        """The maximum number of entries; 0 for no limit."""
+        return self._root_sysctl.get(settings.MAX, settings.DEFAULT_MAX)
+
+    def _timeout(self, name: str) -> float:
+        return self._sysctl.get(name, settings.TIMEOUTS[name])
+
+    def notify(self, event: Event, connection: Connection) -> None:
+        """Report an event to the listeners, if the connection is in the table."""
+        if connection.ident in self._connections:
+            for listener in self.listeners:
+                listener(event, connection)
 
     def __len__(self) -> int:
         return len(self._connections)
@@ -114,7 +142,10 @@ class ConntrackTable:
     def tuple_taken(self, reply: Tuple, connection: Connection) -> bool:
         """True if packets of this tuple would already belong to another connection."""
         found = self.lookup(reply)
-        return found is not None and found[0] is not connection
+        if found is None or found[0] is connection:
+            return False
+        self.statistics.found += 1
+        return True
 
     # -- the packet path -------------------------------------------------------------------------
 
@@ -153,7 +184,8 @@ class ConntrackTable:
                 return None
             return self._create(packet, key, now)
         connection, reply = found
-        if not self._advance(connection, packet, reply, now):
+        advance = self._advance_and_notify if self.listeners else self._advance
+        if not advance(connection, packet, reply, now):
             self.statistics.invalid += 1
             return None
         packet.ct, packet.ct_reply = connection, reply
@@ -169,19 +201,22 @@ class ConntrackTable:
             return None
         if self.lookup(connection.original) or self.lookup(connection.reply):
             self.statistics.insert_failed += 1
-            return Drop(
-                DropReason.NAT_EXHAUSTED, "nf_conntrack: another connection has the same tuple"
-            )
+            self.statistics.drop += 1
+            detail = "nf_conntrack: another connection has the same tuple"
+            if connection.original not in self._by_tuple:
+                detail = "nf_nat: no free port for this connection in the rule's range"
+            return Drop(DropReason.NAT_EXHAUSTED, detail)
         now = self._clock()
         connection.status |= CONFIRMED
         connection.expire_at = now + connection.timeout_s
         self._connections[connection.ident] = connection
         self._by_tuple[connection.original] = (connection, False)
         self._by_tuple.setdefault(connection.reply, (connection, True))
-        self.statistics.insert += 1
         self._arm(connection.expire_at)
         if self._newest is connection:
             self._newest = None
+        if self.listeners:
+            self.notify(Event.NEW, connection)
         return None
 
     def _create(self, packet: Packet, key: Tuple, now: float) -> Drop | None:
@@ -189,7 +224,7 @@ class ConntrackTable:
         if not self._start(connection, packet):
             self.statistics.invalid += 1
             return None
-        if len(self._connections) >= self.limit and not self._early_drop(now):
+        if 0 < self.limit <= len(self._connections) and not self._early_drop(now):
             self.statistics.drop += 1
             return Drop(
                 DropReason.CONNTRACK_FULL,
@@ -206,13 +241,19 @@ class ConntrackTable:
         """Make room by removing an expired or not assured entry among the next ones.
 
         Each call looks at other entries, oldest first, so that long-lived ones do not protect the
-        rest.
+        rest.  It looks at as many as Linux finds in its buckets on average: in a table that is
+        small for its number of buckets, that is rarely even one.
         """
-        for _ in range(EARLY_DROP_RANGE):
+        buckets = self._root_sysctl.get(settings.BUCKETS, settings.DEFAULT_BUCKETS)
+        self._removal_credit += EARLY_DROP_BUCKETS * len(self._connections) / buckets
+        count = int(self._removal_credit)
+        self._removal_credit -= count
+        for _ in range(min(count, EARLY_DROP_RANGE)):
             connection = next(self._removal_candidates, None)
             if connection is None:
                 self._removal_candidates = iter(list(self._connections.values()))
-            elif connection.ident in self._connections and (
+                connection = next(self._removal_candidates)
+            if connection.ident in self._connections and (
                 connection.expire_at <= now or not connection.status & ASSURED
             ):
                 self.delete(connection)
@@ -258,8 +299,7 @@ class ConntrackTable:
         connection.packets[side] += 1
         connection.octets[side] += len(packet.data)
 
-    @staticmethod
-    def _start(connection: Connection, packet: Packet) -> bool:
+    def _start(self, connection: Connection, packet: Packet) -> bool:
         """Set the first state of a connection; False if its first packet cannot start one."""
         proto = connection.proto
         if proto == TCP:
@@ -270,15 +310,15 @@ class ConntrackTable:
                 return False
             connection.tcp_state = state
             connection.last_segment = segment_kind(tcp.flags_of(packet.data, packet.header_len))
-            connection.timeout_s = TIMEOUT_S[state]
+            connection.timeout_s = self._timeout(settings.TCP_TIMEOUTS[state])
             if state == TcpState.ESTABLISHED:
-                connection.timeout_s = UNACKNOWLEDGED_TIMEOUT_S
-        elif proto == UDP:
-            connection.timeout_s = UDP_TIMEOUT_S
-        elif proto == ICMP:
-            connection.timeout_s = ICMP_TIMEOUT_S
-            return connection.original.dport >> 8 in icmpv4.QUERY_REPLY
-        return True
+                connection.timeout_s = self._timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
+                return bool(self._sysctl.get(settings.TCP_LOOSE, 1))
+            return True
+        connection.timeout_s = self._timeout(
+            _DATAGRAM_TIMEOUTS.get(proto, settings.GENERIC_TIMEOUT)
+        )
+        return proto != ICMP or connection.original.dport >> 8 in icmpv4.QUERY_REPLY
 
     @staticmethod
     def _reopens(packet: Packet, connection: Connection, reply: bool) -> bool:
@@ -294,6 +334,15 @@ class ConntrackTable:
         gave_up = connection.last_segment == Segment.RST and connection.last_reply is reply
         return connection.closing or gave_up
 
+    def _advance_and_notify(
+        self, connection: Connection, packet: Packet, reply: bool, now: float
+    ) -> bool:
+        before = connection.status, connection.tcp_state
+        is_valid = self._advance(connection, packet, reply, now)
+        if before != (connection.status, connection.tcp_state):
+            self.notify(Event.UPDATE, connection)
+        return is_valid
+
     def _advance(self, connection: Connection, packet: Packet, reply: bool, now: float) -> bool:
         """Take a packet of a known connection; False if it is INVALID."""
         if connection.proto == TCP:
@@ -306,11 +355,15 @@ class ConntrackTable:
             if reply:
                 connection.status |= SEEN_REPLY
                 connection.steady = bool(connection.status & CONFIRMED)
-            if connection.proto == UDP and connection.status & SEEN_REPLY:
-                connection.timeout_s = UDP_TIMEOUT_S
-                if now >= connection.stream_at:
-                    connection.status |= ASSURED
-                    connection.timeout_s = UDP_STREAM_TIMEOUT_S
+            name = _DATAGRAM_TIMEOUTS.get(connection.proto, settings.GENERIC_TIMEOUT)
+            if (
+                connection.proto == UDP
+                and connection.status & SEEN_REPLY
+                and now >= connection.stream_at
+            ):
+                connection.status |= ASSURED
+                name = settings.UDP_STREAM_TIMEOUT
+            connection.timeout_s = self._timeout(name)
         if connection.status & CONFIRMED:
             connection.expire_at = now + connection.timeout_s
             self._arm(connection.expire_at)
@@ -340,16 +393,17 @@ class ConntrackTable:
             connection.closing = False
         if kind == Segment.RST and not connection.status & SEEN_REPLY:
             # Refused, or aborted before any reply: nothing is left to track.
+            connection.tcp_state = TcpState.CLOSE
             self.delete(connection)
             return None
         connection.last_segment, connection.last_reply = kind, reply
         if new == TcpState.FIN_WAIT and old != new:
             connection.closing = True
         connection.tcp_state = new
-        connection.timeout_s = TIMEOUT_S[new]
+        connection.timeout_s = self._timeout(settings.TCP_TIMEOUTS[new])
         if new == TcpState.ESTABLISHED:
             if not connection.status & SEEN_REPLY:
-                connection.timeout_s = UNACKNOWLEDGED_TIMEOUT_S
+                connection.timeout_s = self._timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
             elif old in (TcpState.SYN_RECV, TcpState.ESTABLISHED):
                 connection.status |= ASSURED
         if reply:
@@ -363,6 +417,8 @@ class ConntrackTable:
         """Remove a connection; its next packet starts a new one.  Unknown ones are ignored."""
         connection.status |= DYING
         connection.steady = False
+        if self.listeners:
+            self.notify(Event.DESTROY, connection)
         if self._connections.pop(connection.ident, None) is None:
             return
         for key in (connection.original, connection.reply):

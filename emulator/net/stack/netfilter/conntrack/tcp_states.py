@@ -4,7 +4,7 @@ Theory of operation: the tracker guesses the state of the two ends from the flag
 that pass.  ``TRANSITIONS[reply][kind]`` gives, for each state a connection can be in, the state
 after a segment of that kind from the original (0) or the reply (1) direction.  ``IGNORE`` means
 that the segment is let through and changes nothing, ``INVALID`` that it belongs to no connection.
-States, table and timeouts are those of net/netfilter/nf_conntrack_proto_tcp.c.
+States and table are those of net/netfilter/nf_conntrack_proto_tcp.c.
 
 Sequence numbers are not checked against the windows, as with nf_conntrack_tcp_be_liberal=1:
 segments are not forged inside an emulator, and the flow cache may bypass this table.
@@ -95,21 +95,3 @@ TRANSITIONS: Final[tuple[tuple[tuple[TcpState, ...], ...], ...]] = (
         (_IV, _IV, _IV, _IV, _IV, _IV, _IV, _IV, _IV, _IV),  # no flag
     ),
 )
-
-# Seconds, by state.
-TIMEOUT_S: Final[tuple[float, ...]] = (
-    0.0,  # NONE
-    120.0,  # SYN_SENT
-    60.0,  # SYN_RECV
-    432000.0,  # ESTABLISHED
-    120.0,  # FIN_WAIT
-    60.0,  # CLOSE_WAIT
-    30.0,  # LAST_ACK
-    120.0,  # TIME_WAIT
-    10.0,  # CLOSE
-    120.0,  # SYN_SENT2
-)
-
-# A connection picked up in the middle, of which the other side has not been seen yet, is kept
-# only this long (TCP_CONNTRACK_UNACK).
-UNACKNOWLEDGED_TIMEOUT_S: Final = 300.0

@@ -166,7 +166,8 @@ class DnatTarget(_NatTarget):
             if connection is None or connection is UNTRACKED:
                 return ACCEPT_VERDICT
             wanted = self._range(packet.dst) if keeps_address else fixed
-            return setup(connection, wanted, source=False) or ACCEPT_VERDICT
+            setup(connection, wanted, source=False)
+            return ACCEPT_VERDICT
 
         return dnat
 
@@ -201,7 +202,8 @@ class SnatTarget(_NatTarget):
             if connection is None or connection is UNTRACKED:
                 return ACCEPT_VERDICT
             wanted = self._range(packet.src) if keeps_address else fixed
-            return setup(connection, wanted, source=True) or ACCEPT_VERDICT
+            setup(connection, wanted, source=True)
+            return ACCEPT_VERDICT
 
         return snat
 
@@ -242,7 +244,8 @@ class MasqueradeTarget(_NatTarget):
             if ip is None:
                 return Drop(DropReason.NETFILTER_DROP, f"MASQUERADE: {out_dev} has no address")
             connection.masquerade_dev = out_dev
-            return setup(connection, self._range(ip), source=True) or ACCEPT_VERDICT
+            setup(connection, self._range(ip), source=True)
+            return ACCEPT_VERDICT
 
         return masquerade
 
@@ -283,6 +286,7 @@ class RedirectTarget(_NatTarget):
             ip = primary(in_dev, packet.src) if in_dev else LOOPBACK
             if ip is None:
                 return Drop(DropReason.NETFILTER_DROP, f"REDIRECT: {in_dev} has no address")
-            return setup(connection, self._range(ip), source=False) or ACCEPT_VERDICT
+            setup(connection, self._range(ip), source=False)
+            return ACCEPT_VERDICT
 
         return redirect

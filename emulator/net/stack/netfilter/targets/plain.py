@@ -1,4 +1,4 @@
-"""Targets without NAT: REJECT, MARK, CONNMARK, LOG, NOTRACK."""
+"""Targets without NAT: REJECT, MARK, CONNMARK, LOG, TRACE, NOTRACK."""
 
 from __future__ import annotations
 
@@ -54,7 +54,6 @@ _LOG_FLAGS: Final = {
     "--log-tcp-options": 2,
     "--log-ip-options": 4,
     "--log-uid": 8,
-    "--log-macdecode": 32,
 }
 
 
@@ -258,10 +257,15 @@ class ConnmarkTarget(Target):
 
 @dataclass(frozen=True, slots=True)
 class LogTarget(Target):
-    """-j LOG: its packets are counted by the rule and shown in traces; there is no kernel log."""
+    """-j LOG: write the packet's headers to the kernel log."""
 
     name: ClassVar[str] = "LOG"
-    options: ClassVar = {"--log-level": 1, "--log-prefix": 1, **dict.fromkeys(_LOG_FLAGS, 0)}
+    options: ClassVar = {
+        "--log-level": 1,
+        "--log-prefix": 1,
+        "--log-macdecode": 0,
+        **dict.fromkeys(_LOG_FLAGS, 0),
+    }
 
     level: int = 4
     prefix: str = ""
@@ -270,6 +274,8 @@ class LogTarget(Target):
     @classmethod
     def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
         found = single(given, "LOG")
+        if "--log-macdecode" in found:
+            raise ParameterError("LOG: --log-macdecode is not emulated")
         level = 4
         if "--log-level" in found:
             text = found["--log-level"].values[0]
@@ -301,7 +307,29 @@ class LogTarget(Target):
         return f'{text} prefix "{self.prefix}"' if self.prefix else text
 
     def compile(self, env: RuleEnvironment) -> Action:
-        return lambda _packet, _in, _out: None
+        prefix, level, flags = self.prefix, self.level, self.flags
+
+        def log(packet: Packet, in_dev: str, out_dev: str) -> None:
+            env.log_packet(prefix, packet, in_dev, out_dev, level, flags)
+
+        return log
+
+
+@dataclass(frozen=True, slots=True)
+class TraceTarget(Target):
+    """-j TRACE: write each later rule that the packet matches to the kernel log."""
+
+    name: ClassVar[str] = "TRACE"
+
+    @classmethod
+    def build(cls, given: Sequence[GivenOption], scope: RuleScope) -> Self:
+        return cls()
+
+    def compile(self, env: RuleEnvironment) -> Action:
+        def trace(packet: Packet, _in: str, _out: str) -> None:
+            packet.nf_trace = True
+
+        return trace
 
 
 @dataclass(frozen=True, slots=True)
