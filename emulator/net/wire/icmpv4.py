@@ -9,6 +9,7 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.wire.checksum import checksum
 
 HEADER_LEN: Final = 8
+CHECKSUM_OFFSET: Final = 2
 ECHO_REPLY: Final = 0
 UNREACHABLE: Final = 3
 SOURCE_QUENCH: Final = 4

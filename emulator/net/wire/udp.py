@@ -9,6 +9,7 @@ from podwire.emulator.base.errors import WireError
 from podwire.emulator.net.wire.checksum import checksum
 
 HEADER_LEN: Final = 8
+CHECKSUM_OFFSET: Final = 6
 PROTO: Final = 17
 _HEADER: Final = struct.Struct("!HHHH")
 

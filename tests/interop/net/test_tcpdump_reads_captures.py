@@ -98,7 +98,24 @@ FILTERS = (
     "tcp[tcpflags] == tcp-syn",
     "tcp[tcpflags] & (tcp-fin|tcp-rst) != 0",
     "icmp && host 10.2.2.2 || tcp port 80",
+    *("ip proto 1", "proto \\udp", "ether proto 0x806", "not ip6", "portrange 0-60"),
+    *("icmp[icmptype] == icmp-echo", "icmp[0]!=8 and icmp[0]!=0", "ip[8] < 5", "ip[6] & 0x40 != 0"),
+    *("greater 98", "less 98", "len > 98", "ether broadcast", "not multicast", "ether[0] & 1 = 0"),
+    *("port (80 or 53)", "host not 10.2.2.2", "src or dst port 53", "src and dst net 10.2.0.0/16"),
+    *("net 10.2.2.0 mask 255.255.255.0", "udp[2:2] = 53", "not tcp[60] = 1", "arp[6:2] = 2"),
+    "tcp port 80 and (((ip[2:2] - ((ip[0]&0xf)<<2)) - ((tcp[12]&0xf0)>>2)) != 0)",
+    "tcp[((tcp[12:1] & 0xf0) >> 2):4] = 0x47455420",
 )
+OPTIONS = {
+    "-v": {"verbose": 1},
+    "-vv": {"verbose": 2},
+    "-vvv": {"verbose": 3},
+    "-vvK": {"verbose": 2, "checksums": False},
+    "-e": {"links": True},
+    "-ev": {"links": True, "verbose": 1},
+    "-q": {"quiet": True},
+    "-eq": {"quiet": True, "links": True},
+}
 
 
 def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
@@ -129,19 +146,32 @@ def test_the_command_on_nodes_prints_what_the_real_one_does() -> None:
     net.settle()
     connection.close(now=net.now)
     net.settle()
-    for expression in FILTERS:
+    net.ping(a, "10.2.2.2", ttl=1)
+    net.ping(a, "10.2.2.2", size=3000)
+    a.sockets.udp_bind(0, 0, Endpoint(parse_ip("10.2.2.2"), 9999)).send(b"closed")
+    net.settle()
+    for option, settings in OPTIONS.items():
+        printer = LinePrinter(**settings)
+        text = "".join(f"{printer.line(frame, ethernet=True)}\n" for frame in record.frames)
+        assert text.splitlines() == tcpdump(bytes(record.data), option, numbers="-n"), option
+    mac = a.link("eth0").mac.hex(":")
+    for expression in (*FILTERS, f"ether host {mac}", f"ether dst {mac} and arp"):
         test, printer = parse_filter(expression.split()), LinePrinter()
         ours = [
             printer.line(frame, ethernet=True)
             for frame in record.frames
-            if test(Seen.of(int.from_bytes(frame[12:14]), frame[14:]))
+            if test(Seen.of(int.from_bytes(frame[12:14]), frame[14:], frame[:14]))
         ]
         assert ours == tcpdump(bytes(record.data), *expression.split(), numbers="-n"), expression
         assert ours, expression
 
 
 @pytest.mark.parametrize(
-    "text", ["port", "(tcp", "tcp and", "port nope", "host 1.2.3", "tcp udp x"]
+    "text",
+    [
+        *("port", "(tcp", "tcp and", "port nope", "host 1.2.3", "tcp udp x", "vlan 5", "ip[0:3]=1"),
+        *("net 10.0.0.1/8", "icmp port 1", "tcp host 1.2.3.4", "ether host x", "tcp $", "80"),
+    ],
 )
 def test_filters_that_say_nothing_are_refused(text: str) -> None:
     with pytest.raises(UsageError):
@@ -159,6 +189,9 @@ def test_the_nic_shows_vxlan() -> None:
     ours = [line.replace(": IP 10.", "\nIP 10.") for line in record.lines]
     assert "\n".join(ours).splitlines() == theirs
     assert theirs[0].endswith(": VXLAN, flags [I] (0x08), vni 1")
+    printer = LinePrinter(verbose=2, links=True, all_vxlan=True)
+    text = "\n".join(printer.line(frame, ethernet=True) for frame in record.frames)
+    assert text.splitlines() == tcpdump(bytes(record.data), "-evvT", "vxlan")
 
 
 def test_ip_in_ip_is_what_tcpdump_takes_it_for() -> None:
@@ -172,6 +205,8 @@ def test_ip_in_ip_is_what_tcpdump_takes_it_for() -> None:
     assert "192.168.0.2 > 192.168.0.67: ICMP echo request" in text
     assert "172.17.4.202 > 172.17.4.201: IP (tos 0x0, ttl 63" in text
     assert "bad cksum" not in text
+    ours = "\n".join(LinePrinter(verbose=1).line(frame, ethernet=True) for frame in wire.frames)
+    assert ours.splitlines() == tcpdump(bytes(wire.data), "-v")
     # The device itself has no Ethernet: bare packets.
     assert tunnel.lines
 

@@ -82,6 +82,8 @@ class SocketTable(LocalDelivery):
         self._segments_in = 0
         self._segments_out = 0
         self._udp = UdpSockets(ns, rng, self.mib)
+        # Like raw sockets, they see ICMP errors and the segments that belong to no connection.
+        self.raw_listeners: tuple[Callable[[Packet], None], ...] = ()
         self._ping = PingSockets(ns, rng)
         self._ready: deque[TcpConnection] = deque()
         self._replies: deque[bytes] = deque()
@@ -206,6 +208,8 @@ class SocketTable(LocalDelivery):
         key = (packet.dst, packet.dport, packet.src, packet.sport)
         connection = self._connections.get(key)
         if connection is None:
+            for listener in self.raw_listeners:
+                listener(packet)
             return self._deliver_to_listener(key, segment, None)
         state = connection.state
         if state is State.SYN_RECEIVED:
@@ -308,6 +312,8 @@ class SocketTable(LocalDelivery):
         quoted = packet.quoted()
         if quoted is None or quoted.payload_len < 8:
             return
+        for listener in self.raw_listeners:
+            listener(packet)
         icmp_type, code = icmpv4.type_and_code(packet.data, packet.header_len)
         mtu = icmpv4.next_hop_mtu(packet.data, packet.header_len) or 0
         src, dst, sport, dport = quoted.src, quoted.dst, quoted.sport, quoted.dport

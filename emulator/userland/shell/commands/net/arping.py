@@ -11,8 +11,8 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, format_mac, parse_ip
 from podwire.emulator.net.wire.arp import REPLY, REQUEST, Arp
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import split_options
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
@@ -37,7 +37,7 @@ Options:
 
 For more details see arping(8).
 """
-_WITH_VALUE: Final = "cwiIs"
+SYNTAX: Final = Syntax("f q b D U A c= w= i= I= s=", missing="V", most=1, status=2)
 _MAX_DIGITS: Final = 9
 
 
@@ -60,13 +60,12 @@ class _Options:
 
 def _parse(argv: list[str]) -> _Options | None:
     """Return the options, or None for wrong usage; raise UsageError for an invalid number."""
-    options = _Options()
-    for letter, value in split_options(argv, _WITH_VALUE):
-        if not letter and not options.host:
-            options.host = value
-        elif letter and letter in "fqbDUA":
+    args = SYNTAX.parse(argv)
+    options = _Options("".join(args.operands))
+    for letter, value in args.options:
+        if letter in "fqbDUA":
             options.flags.add(letter)
-        elif not letter or letter not in _WITH_VALUE or not value:
+        elif not value:
             return None
         elif letter == "I":
             options.device = value

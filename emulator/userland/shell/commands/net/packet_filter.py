@@ -3,33 +3,85 @@
 from __future__ import annotations
 
 import contextlib
+import operator
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError, WireError
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import BROADCAST_MAC, parse_ip
 from podwire.emulator.net.stack.packet import Packet
-from podwire.emulator.net.wire import ipv4, tcp
+from podwire.emulator.net.wire import ethernet, ipv4, tcp
 from podwire.emulator.net.wire.arp import Arp
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     Test = Callable[["Seen"], bool]
+    Value = Callable[["Seen"], int]
 
-PROTOCOLS: Final = {"icmp": 1, "tcp": 6, "udp": 17}
+PROTOCOLS: Final = {
+    "icmp": 1, "igmp": 2, "tcp": 6, "udp": 17, "esp": 50, "ah": 51, "vrrp": 112, "sctp": 132,
+}  # fmt: skip
+ETHERTYPES: Final = {"ip": ETHERTYPE_IPV4, "arp": ETHERTYPE_ARP, "rarp": 0x8035, "ip6": 0x86DD}
 SERVICES: Final = {"ssh": 22, "domain": 53, "http": 80, "https": 443, "bgp": 179, "redis": 6379}
-FLAGS: Final = {"tcp-fin": 1, "tcp-syn": 2, "tcp-rst": 4, "tcp-push": 8, "tcp-ack": 16}
-_WORDS: Final = re.compile(r"tcp\[(?:tcpflags|13)\]|&&|\|\||[()&|!=]=?=?|[^\s()&|!=]+")
-# Commands with more parentheses than this are a mistake.
+_CONSTANTS: Final = {
+    "tcpflags": 13, "tcp-fin": 1, "tcp-syn": 2, "tcp-rst": 4, "tcp-push": 8, "tcp-ack": 16,
+    "tcp-urg": 32, "tcp-ece": 64, "tcp-cwr": 128, "icmptype": 0, "icmpcode": 1,
+    "icmp-echoreply": 0, "icmp-unreach": 3, "icmp-sourcequench": 4, "icmp-redirect": 5,
+    "icmp-echo": 8, "icmp-routeradvert": 9, "icmp-routersolicit": 10, "icmp-timxceed": 11,
+    "icmp-paramprob": 12, "icmp-tstamp": 13, "icmp-tstampreply": 14,
+}  # fmt: skip
+_WITH_PORTS: Final = ("tcp", "udp", "sctp")
+_NOT_EMULATED: Final = frozenset(
+    ("vlan", "mpls", "geneve", "pppoes", "gateway", "protochain", "icmp6", "ifindex", "%", "^")
+)
+_RELATIONS: Final[dict[str, Callable[[int, int], bool]]] = {
+    "=": operator.eq, "==": operator.eq, "!=": operator.ne,
+    "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge,
+}  # fmt: skip
+# From the lowest precedence to the highest.
+_OPERATORS: Final[tuple[dict[str, Callable[[int, int], int]], ...]] = (
+    {"|": operator.or_},
+    {"&": operator.and_},
+    {"<<": lambda value, bits: value << min(bits, 32), ">>": operator.rshift},
+    {"+": operator.add, "-": operator.sub},
+    {"*": operator.mul, "/": operator.floordiv},
+)
+_MAC: Final = r"(?:[0-9a-fA-F]{1,2}:){5}[0-9a-fA-F]{1,2}"
+_WORDS: Final = re.compile(
+    rf"{_MAC}|\\?[A-Za-z][\w.-]*|\d[\w.]*|&&|\|\||<<|>>|[<>!=]=|\S", re.ASCII
+)
+_NUMBER: Final = re.compile(r"0[xX][0-9a-fA-F]{1,8}|0[0-7]{0,11}|[1-9][0-9]{0,9}")
+_ALL_ONES: Final = 0xFFFFFFFF
+# Expressions with more nesting or more words than this are a mistake.
 MAX_DEPTH: Final = 20
+MAX_WORDS: Final = 500
+
+
+class UnknownHostError(UsageError):
+    """The expression has a host name that the caller has not resolved."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(f"unknown host '{name}'")
+        self.name = name
+
+
+class _SyntaxError(UsageError):
+    def __init__(self) -> None:
+        super().__init__("can't parse filter expression: syntax error")
 
 
 class Seen(NamedTuple):
-    """The fields that filters test; ports are 0 for packets without them."""
+    """The fields that filters test; ports are 0 for packets without them.
+
+    ``link`` is the link-layer header, which counts in the length of the packet.
+    """
 
     ethertype: int
+    packet: bytes
+    link: bytes = b""
+    outbound: bool = False
     src: int = 0
     dst: int = 0
     proto: int = 0
@@ -37,118 +89,248 @@ class Seen(NamedTuple):
     dport: int = 0
     flags: int = 0
     seq: int = 0
+    # Where the transport header starts; 0 if there is none, as in a later fragment.
+    transport_at: int = 0
 
     @classmethod
-    def of(cls, ethertype: int, packet: bytes) -> Seen:
+    def of(cls, ethertype: int, packet: bytes, link: bytes = b"", outbound: bool = False) -> Seen:
         """Read the headers of a packet, which may be truncated anywhere."""
+        seen = cls(ethertype, packet, link, outbound)
         if ethertype == ETHERTYPE_ARP:
             with contextlib.suppress(WireError):
                 message = Arp.parse(packet)
-                return cls(ethertype, message.sender_ip, message.target_ip)
+                return seen._replace(src=message.sender_ip, dst=message.target_ip)
         if ethertype != ETHERTYPE_IPV4 or len(packet) < ipv4.HEADER_LEN:
-            return cls(ethertype)
+            return seen
         ip = Packet(packet)
-        seen = cls(ethertype, ip.src, ip.dst, ip.proto, ip.sport, ip.dport)
-        if ip.proto != tcp.PROTO or ip.frag & ipv4.OFFSET_MASK:
+        seen = seen._replace(src=ip.src, dst=ip.dst, proto=ip.proto)
+        if ip.frag & ipv4.OFFSET_MASK:
             return seen
         at = ip.header_len
+        seen = seen._replace(sport=ip.sport, dport=ip.dport, transport_at=at)
+        if ip.proto != tcp.PROTO:
+            return seen
         return seen._replace(flags=tcp.flags_of(packet, at), seq=tcp.seq_of(packet, at))
 
 
-def parse_filter(words: Sequence[str]) -> Test:
-    """The test that an expression means; raises UsageError in tcpdump's words."""
-    text = " ".join(words)
-    parser = _Parser(_WORDS.findall(text))
-    if not parser.left:
+def parse_filter(
+    words: Sequence[str], *, hosts: Mapping[str, int] | None = None, has_ethernet: bool = True
+) -> Test:
+    """Compile an expression; raise UsageError with tcpdump's message.
+
+    ``hosts`` are the addresses of names; any other name raises UnknownHostError.
+    """
+    tokens = _WORDS.findall(" ".join(words))
+    if not tokens:
         return lambda _: True
+    if len(tokens) > MAX_WORDS:
+        raise UsageError(f"the filter expression has more than {MAX_WORDS} words")
+    for token in tokens:
+        if token in _NOT_EMULATED:
+            raise UsageError(f"'{token}' in a filter expression is not emulated")
+    if not has_ethernet and not {"ether", "broadcast"}.isdisjoint(tokens):
+        raise UsageError("ethernet addresses supported only on ethernet")
+    parser = _Parser(tokens, hosts or {})
     test = parser.expression(0)
     if parser.left:
-        raise _syntax_error()
-    return test
+        raise _SyntaxError
 
+    def matches(seen: Seen) -> bool:
+        try:
+            return test(seen)
+        except (IndexError, ZeroDivisionError):
+            return False  # BPF rejects the packet, even under "not"
 
-def _syntax_error() -> UsageError:
-    return UsageError("can't parse filter expression: syntax error")
+    return matches
 
 
 class _Parser:
-    def __init__(self, words: list[str]) -> None:
+    def __init__(self, words: list[str], hosts: Mapping[str, int]) -> None:
         self.left = words
-        # "port 80 or 443": a bare value means the same as the one before.
+        self._hosts = hosts
+        # "port 80 or 443": a bare value has the qualifiers of the one before.
         self._before = ("", "", "")
 
     def _next(self) -> str:
         if not self.left:
-            raise _syntax_error()
+            raise _SyntaxError
         return self.left.pop(0)
 
     def _take(self, *words: str) -> str:
         return self.left.pop(0) if self.left and self.left[0] in words else ""
 
+    def _expect(self, *words: str) -> str:
+        if word := self._take(*words):
+            return word
+        raise _SyntaxError
+
     def expression(self, depth: int) -> Test:
         """Terms with ``and`` and ``or`` between them, which bind alike, from left to right."""
         test = self._term(depth)
-        while operator := self._take("and", "&&", "or", "||"):
-            test = _joined(test, self._term(depth), both=operator in ("and", "&&"))
+        while word := self._take("and", "&&", "or", "||"):
+            test = _joined(test, self._term(depth), both=word in ("and", "&&"))
         return test
 
     def _term(self, depth: int) -> Test:
         if depth > MAX_DEPTH:
-            raise _syntax_error()
+            raise _SyntaxError
         if self._take("not", "!"):
             inner = self._term(depth + 1)
             return lambda seen: not inner(seen)
+        # A parenthesis or a number can start either a comparison or a primitive.
+        start = list(self.left)
+        with contextlib.suppress(_SyntaxError):
+            return self._comparison(depth)
+        self.left = start
         if self._take("("):
             inner = self.expression(depth + 1)
-            if not self._take(")"):
-                raise _syntax_error()
+            self._expect(")")
             return inner
-        if self.left and self.left[0].startswith("tcp["):
-            return self._flags()
-        return self._primitive()
+        return self._primitive(depth)
 
-    def _flags(self) -> Test:
-        """``tcp[tcpflags] & (tcp-syn|tcp-ack) != 0``."""
-        self._next()
-        mask = 0xFF
-        if self._take("&"):
-            mask = self._number()
-        operator, wanted = self._next(), self._number()
-        if operator not in ("==", "=", "!="):
-            raise _syntax_error()
-        equal = operator != "!="
-        return lambda seen: seen.proto == 6 and ((seen.flags & mask) == wanted) == equal
+    def _comparison(self, depth: int) -> Test:
+        """``tcp[tcpflags] & (tcp-syn|tcp-ack) != 0``: false for packets of other protocols."""
+        guards: list[Test] = []
+        left = self._arithmetic(guards, depth)
+        compare = _RELATIONS[self._expect(*_RELATIONS)]
+        right = self._arithmetic(guards, depth)
+        return lambda seen: all(each(seen) for each in guards) and compare(left(seen), right(seen))
 
-    def _number(self) -> int:
-        value, closes = 0, bool(self._take("("))
-        while True:
-            word = self._next()
-            if word not in FLAGS and not word.isdecimal():
-                raise _syntax_error()
-            value |= int(word) if word.isdecimal() else FLAGS[word]
-            if not self._take("|"):
-                break
-        if closes and not self._take(")"):
-            raise _syntax_error()
+    def _arithmetic(self, guards: list[Test], depth: int, level: int = 0) -> Value:
+        if level == len(_OPERATORS):
+            return self._operand(guards, depth)
+        value = self._arithmetic(guards, depth, level + 1)
+        while word := self._take(*_OPERATORS[level]):
+            other = self._arithmetic(guards, depth, level + 1)
+            value = _applied(_OPERATORS[level][word], value, other)
         return value
 
-    def _primitive(self) -> Test:
-        """``tcp``, ``dst port 80``, ``udp port 53``, ``host 10.0.0.1``, ``net 10.2.0.0/16``."""
-        proto = self._take("tcp", "udp", "icmp", "arp", "ip")
+    def _operand(self, guards: list[Test], depth: int) -> Value:
+        if depth > MAX_DEPTH:
+            raise _SyntaxError
+        word = self._next()
+        if word == "(":
+            value = self._arithmetic(guards, depth + 1)
+            self._expect(")")
+            return value
+        if word == "len":
+            return _length
+        if word not in (*PROTOCOLS, *ETHERTYPES, "ether"):
+            number = _CONSTANTS[word] if word in _CONSTANTS else _number(word)
+            return lambda _: number
+        self._expect("[")
+        offset = self._arithmetic(guards, depth + 1)
+        size = _number(self._next()) if self._take(":") else 1
+        self._expect("]")
+        if size not in (1, 2, 4):
+            raise UsageError("data size must be 1, 2, or 4")
+        if word != "ether":
+            guards.append(_of_protocol(word))
+        if word in PROTOCOLS:
+            guards.append(lambda seen: seen.transport_at > 0)
+        return lambda seen: _load(seen, word, offset(seen), size)
+
+    def _primitive(self, depth: int) -> Test:
+        """``tcp``, ``dst port 80``, ``ether host MAC``, ``net 10.2.0.0/16``, ``greater 100``."""
+        if word := self._take("greater", "less"):
+            size = _number(self._next())
+            compare = operator.ge if word == "greater" else operator.le
+            return lambda seen: bool(compare(_length(seen), size))
+        if word := self._take("inbound", "outbound"):
+            return lambda seen: seen.outbound == (word == "outbound")
+        proto = self._take(*PROTOCOLS, *ETHERTYPES, "ether")
+        if word := self._take("broadcast", "multicast"):
+            return _of_group(proto or "ether", word)
         side = self._take("src", "dst")
-        kind = self._take("host", "net", "port", "portrange")
-        if proto and not side and not kind:
+        if side and self.left[:2] in (["or", "dst"], ["or", "src"], ["and", "dst"], ["and", "src"]):
+            side = self._next()
+            self._next()
+        kind = self._take("host", "net", "port", "portrange", "proto")
+        if proto not in ("", "ether") and not side and not kind:
             self._before = ("", "", "")
             return _of_protocol(proto)
+        if proto or side or kind:
+            self._before = (proto, side, kind or "host")
+            if self.left[:1] in (["("], ["not"], ["!"]):
+                return self._term(depth + 1)
+        proto, side, kind = self._before
         value = self._next()
-        if value in ("and", "or", "not", ")", "&&", "||"):
-            raise _syntax_error()
-        if not (proto or side or kind):
-            proto, side, kind = self._before
-        kind = kind or "host"
-        self._before = (proto, side, kind)
-        test = _of_value(kind, value, side)
-        return _joined(_of_protocol(proto), test, both=True) if proto else test
+        if not kind or value in ("and", "or", "not") or not re.match(r"[\w\\]", value):
+            raise _SyntaxError
+        if kind == "proto":
+            return _of_protocol_number(proto, value.removeprefix("\\"))
+        if kind in ("port", "portrange"):
+            return self._ports(proto, side, kind, value)
+        if proto == "ether" and kind == "host":
+            return _of_mac(side, value)
+        return self._addresses(proto, side, kind, value)
+
+    def _ports(self, proto: str, side: str, kind: str, value: str) -> Test:
+        if proto not in ("", *_WITH_PORTS):
+            raise UsageError(f"illegal qualifier of '{kind}'")
+        first = _port(value)
+        last = _port(self._next()) if kind == "portrange" and self._take("-") else first
+        low, high = sorted((first, last))
+        numbers = [PROTOCOLS[name] for name in _WITH_PORTS if proto in ("", name)]
+        test = _at(side, lambda seen: (seen.sport, seen.dport), lambda port: low <= port <= high)
+        return lambda seen: seen.proto in numbers and seen.transport_at > 0 and test(seen)
+
+    def _addresses(self, proto: str, side: str, kind: str, value: str) -> Test:
+        if proto not in ("", "ip", "arp"):
+            raise UsageError(f"'{proto}' modifier applied to {kind}")
+        address, mask = self._address(kind, value)
+        if word := self._take("/", "mask"):
+            if kind != "net":
+                raise UsageError("Mask syntax for networks only")
+            text = self._next()
+            if word == "/" and _number(text) > 32:
+                raise UsageError("mask length must be <= 32")
+            mask = _prefix_mask(_number(text)) if word == "/" else self._address(kind, text)[0]
+            if address & ~mask:
+                spelled = f"{value}/{text}" if word == "/" else f"{value} mask {text}"
+                raise UsageError(f'non-network bits set in "{spelled}"')
+        types = [ETHERTYPES[name] for name in ("ip", "arp") if proto in ("", name)]
+        test = _at(side, lambda seen: (seen.src, seen.dst), lambda ip: ip & mask == address)
+        return lambda seen: seen.ethertype in types and test(seen)
+
+    def _address(self, kind: str, value: str) -> tuple[int, int]:
+        """Return an address and the mask that its number of octets implies."""
+        if kind == "host" and value in self._hosts:
+            return self._hosts[value], _ALL_ONES
+        parts = value.split(".")
+        if kind == "net" or len(parts) == 4:
+            with contextlib.suppress(UsageError):
+                padded = ".".join(parts + ["0"] * (4 - len(parts)))
+                return parse_ip(padded), _prefix_mask(8 * len(parts))
+        raise (
+            UnknownHostError(value) if kind == "host" else UsageError(f"unknown network '{value}'")
+        )
+
+
+def _number(word: str) -> int:
+    if not _NUMBER.fullmatch(word):
+        raise _SyntaxError
+    return int(word, 16 if "x" in word.lower() else 8 if word.startswith("0") else 10) & _ALL_ONES
+
+
+def _prefix_mask(bits: int) -> int:
+    return _ALL_ONES ^ _ALL_ONES >> bits
+
+
+def _length(seen: Seen) -> int:
+    return len(seen.link) + len(seen.packet)
+
+
+def _load(seen: Seen, layer: str, offset: int, size: int) -> int:
+    data = seen.link + seen.packet if layer == "ether" else seen.packet
+    start = offset + (seen.transport_at if layer in PROTOCOLS else 0)
+    if start + size > len(data):
+        raise IndexError(start)
+    return int.from_bytes(data[start : start + size], "big")
+
+
+def _applied(function: Callable[[int, int], int], one: Value, other: Value) -> Value:
+    return lambda seen: function(one(seen), other(seen)) & _ALL_ONES
 
 
 def _joined(one: Test, other: Test, *, both: bool) -> Test:
@@ -158,30 +340,42 @@ def _joined(one: Test, other: Test, *, both: bool) -> Test:
 
 
 def _of_protocol(name: str) -> Test:
-    if name in PROTOCOLS:
-        number = PROTOCOLS[name]
-        return lambda seen: seen.proto == number
-    ethertype = ETHERTYPE_ARP if name == "arp" else ETHERTYPE_IPV4
-    return lambda seen: seen.ethertype == ethertype
+    return _of_protocol_number("ip" if name in PROTOCOLS else "ether", name)
 
 
-def _of_value(kind: str, value: str, side: str) -> Test:
-    """Whether an address or port is wanted, at either side or one."""
-    if kind in ("port", "portrange"):
-        first, _, last = value.partition("-")
-        low = _port(first)
-        high = _port(last) if kind == "portrange" and last else low
-        return _at(side, lambda seen: (seen.sport, seen.dport), lambda port: low <= port <= high)
-    try:
-        if kind == "net":
-            parts = value.partition("/")[0].split(".")
-            bits = value.partition("/")[2] or str(8 * len(parts))
-            prefix = Prefix.parse(".".join((parts + ["0"] * 3)[:4]) + f"/{bits}")
-            return _at(side, lambda seen: (seen.src, seen.dst), lambda ip: ip in prefix)
-        wanted = parse_ip(value)
-    except (UsageError, ValueError):
-        raise UsageError(f"unknown host '{value}'") from None
-    return _at(side, lambda seen: (seen.src, seen.dst), lambda ip: ip == wanted)
+def _of_protocol_number(layer: str, value: str) -> Test:
+    if layer not in ("", "ip", "ether"):
+        raise UsageError(f"'{layer} proto' is bogus")
+    names = ETHERTYPES if layer == "ether" else {**PROTOCOLS, "ipencap": 4, "gre": 47, "ipip": 94}
+    if value not in names and not _NUMBER.fullmatch(value):
+        raise UsageError(f"unknown {layer or 'ip'} proto '{value}'")
+    number = names[value] if value in names else _number(value)
+    if layer == "ether":
+        return lambda seen: seen.ethertype == number
+    return lambda seen: seen.ethertype == ETHERTYPE_IPV4 and seen.proto == number
+
+
+def _of_group(layer: str, kind: str) -> Test:
+    if (layer, kind) == ("ip", "multicast"):
+        first = parse_ip("224.0.0.0")
+        return lambda seen: seen.ethertype == ETHERTYPE_IPV4 and seen.dst >= first
+    if layer != "ether":
+        raise UsageError(f"'{layer} {kind}' in a filter expression is not emulated")
+    if kind == "broadcast":
+        return lambda seen: ethernet.destination(seen.link) == BROADCAST_MAC
+    return lambda seen: ethernet.is_group(ethernet.destination(seen.link))
+
+
+def _of_mac(side: str, value: str) -> Test:
+    if not re.fullmatch(_MAC, value):
+        raise UsageError(f"unknown ether host '{value}'")
+    wanted = int.from_bytes(bytes(int(part, 16) for part in value.split(":")))
+
+    def both(seen: Seen) -> tuple[int, int]:
+        source, destination = ethernet.source(seen.link), ethernet.destination(seen.link)
+        return int.from_bytes(source), int.from_bytes(destination)
+
+    return _at(side, both, lambda mac: mac == wanted)
 
 
 def _at(
@@ -191,14 +385,15 @@ def _at(
         return lambda seen: is_wanted(both(seen)[0])
     if side == "dst":
         return lambda seen: is_wanted(both(seen)[1])
-    return lambda seen: any(map(is_wanted, both(seen)))
+    combine = all if side == "and" else any
+    return lambda seen: combine(map(is_wanted, both(seen)))
 
 
 def _port(text: str) -> int:
     if text in SERVICES:
         return SERVICES[text]
-    if not text.isdecimal():
+    if not _NUMBER.fullmatch(text):
         raise UsageError(f"unknown port '{text}'")
-    if int(text) > 65535:
+    if _number(text) > 65535:
         raise UsageError(f"illegal port number {text} > 65535")
-    return int(text)
+    return _number(text)

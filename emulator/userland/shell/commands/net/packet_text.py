@@ -1,7 +1,8 @@
-"""Details in tcpdump's packet lines: DNS, HTTP, relative sequence numbers, bytes."""
+"""Details in tcpdump's packet lines: headers, DNS, HTTP, relative sequence numbers, bytes."""
 
 from __future__ import annotations
 
+import contextlib
 import re
 from typing import Final
 
@@ -11,15 +12,33 @@ import dns.message
 import dns.opcode
 import dns.rdata
 import dns.rdatatype
+import dns.rrset
 from dns.rdtypes.IN.SRV import SRV
 
-from podwire.emulator.net.wire import ipv4, tcp, udp
-from podwire.emulator.net.wire.describe import describe_frame, describe_packet
-from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4, HEADER_LEN, ethertype
+from podwire.emulator.base.errors import WireError
+from podwire.emulator.net.addr import format_mac
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
+from podwire.emulator.net.wire.describe import (
+    MAX_DEPTH,
+    VXLAN_PORTS,
+    describe_frame,
+    describe_packet,
+)
+from podwire.emulator.net.wire.ethernet import (
+    ETHERTYPE_ARP,
+    ETHERTYPE_IPV4,
+    HEADER_LEN,
+    Frame,
+    ethertype,
+)
 from podwire.emulator.userland.shell.commands.net.packet_filter import Seen
 
 _HEX_ROW: Final = 16  # bytes in a line of -X
-TCP, UDP = 6, 17
+ICMP, IPIP, TCP, UDP = 1, 4, 6, 17
+_PROTOCOLS: Final = {ICMP: "ICMP", IPIP: "IPIP", TCP: "TCP", UDP: "UDP", 132: "SCTP"}
+_ICMP_ERRORS: Final = (3, 4, 5, 11, 12)
+_TIME_UNITS: Final = (("w", 604800), ("d", 86400), ("h", 3600), ("m", 60), ("s", 1))
 DNS_PORT: Final = 53
 HTTP_PORTS: Final = (80, 8080, 3128)
 _METHODS: Final = (b"GET ", b"POST ", b"PUT ", b"HEAD ", b"DELETE ", b"OPTIONS ", b"PATCH ")
@@ -29,49 +48,67 @@ SYN: Final = 2
 MAX_CONNECTIONS: Final = 1024
 
 
-def describe_dns(data: bytes) -> str:
+def describe_dns(data: bytes, verbose: int = 0) -> str:
     """``51243+ A? web.default.svc.cluster.local. (47)``; "" for what is no DNS message."""
     try:
         message = dns.message.from_wire(data, ignore_trailing=True)
     except (dns.exception.DNSException, ValueError):
         return ""
     flags = message.flags
+    questions = [f"{dns.rdatatype.to_text(each.rdtype)}? {each.name}" for each in message.question]
+    answers, authority, additional = (
+        [_record(each, record, verbose) for each in section for record in each]
+        for section in (message.answer, message.authority, message.additional)
+    )
+    if message.edns >= 0:
+        secure = " DO" if message.ednsflags & dns.flags.DO else ""
+        additional.append(f". OPT UDPsize={message.payload}{secure}")
     text = str(message.id)
     if not flags & dns.flags.QR:
         text += "+" if flags & dns.flags.RD else ""
-        text += " [1au]" if message.edns >= 0 else ""
-        for each in message.question:
-            text += f" {dns.rdatatype.to_text(each.rdtype)}? {each.name}"
-        return f"{text} ({len(data)})"
-    text += _RCODES.get(message.rcode(), "")
-    text += "*" if flags & dns.flags.AA else ""
-    text += "" if flags & dns.flags.RA else "-"
-    text += "|" if flags & dns.flags.TC else ""
-    sections = [sum(len(each) for each in part) for part in
-                (message.answer, message.authority, message.additional)]  # fmt: skip
-    text += f" {sections[0]}/{sections[1]}/{sections[2] + (message.edns >= 0)}"
-    answers = [
-        f"{dns.rdatatype.to_text(each.rdtype)} {_record(record)}"
-        for each in message.answer
-        for record in each
-    ]
-    return f"{text} {', '.join(answers)}".rstrip() + f" ({len(data)})"
+        text += f" [{len(additional)}au]" if additional else ""
+        words = [text, *questions]
+    else:
+        text += _RCODES.get(message.rcode(), "")
+        text += "*" if flags & dns.flags.AA else ""
+        text += "" if flags & dns.flags.RA else "-"
+        text += "|" if flags & dns.flags.TC else ""
+        words = [text, *(f"q: {each}" for each in questions if verbose > 1)]
+        words += [f"{len(answers)}/{len(authority)}/{len(additional)}", ", ".join(answers)]
+    for label, records in (("ns", authority), ("ar", additional)):
+        if records and verbose > 1:
+            words.append(f"{label}: {', '.join(records)}")
+    return " ".join(filter(None, [*words, f"({len(data)})"]))
 
 
-def _record(record: dns.rdata.Rdata) -> str:
+def _record(rrset: dns.rrset.RRset, record: dns.rdata.Rdata, verbose: int) -> str:
+    text = f"{rrset.name} " if verbose else ""
+    if verbose > 2:
+        left, ttl = rrset.ttl, ""
+        for unit, seconds in _TIME_UNITS:
+            count, left = divmod(left, seconds)
+            ttl += f"{count}{unit}" if count else ""
+        text += f"[{ttl or '0s'}] "
+    text += dns.rdatatype.to_text(rrset.rdtype)
     if isinstance(record, SRV):
-        return f"{record.target}:{record.port} {record.priority} {record.weight}"
-    return str(record)
+        return f"{text} {record.target}:{record.port} {record.priority} {record.weight}"
+    return text if rrset.rdtype == dns.rdatatype.SOA and not verbose else f"{text} {record}"
 
 
-def describe_http(data: bytes, seen: Seen) -> str:
+def describe_http(data: bytes, seen: Seen, verbose: int = 0) -> str:
     """``: HTTP: GET / HTTP/1.1`` after the length of a segment from or to a web server."""
     if not data or not {seen.sport, seen.dport}.intersection(HTTP_PORTS):
         return ""
-    if data.startswith((b"HTTP/", *_METHODS)):
-        first = data.partition(b"\r\n")[0].decode("latin-1")
-        return f": HTTP: {first}"
-    return ": HTTP"
+    if not data.startswith((b"HTTP/", *_METHODS)):
+        return ": HTTP"
+    # Only text reaches the terminal.
+    text = re.split(rb"[^\t\r\n -~]|\r(?!\n)", data, maxsplit=1)[0].decode()
+    *lines, rest = text.replace("\r\n", "\n").split("\n")
+    if rest or len(text) < len(data):
+        lines.append(f"{rest if len(text) == len(data) else ''} [|http]")
+    if not verbose:
+        return f": HTTP: {lines[0]}"
+    return f": HTTP, length: {len(data)}" + "".join(f"\n\t{line}" for line in lines)
 
 
 class SequenceNumbers:
@@ -103,24 +140,155 @@ class SequenceNumbers:
 
 
 class LinePrinter:
-    """Describes packets as tcpdump does, without their time."""
+    """Describes packets as tcpdump does, without their time.
 
-    def __init__(self, *, whole_numbers: bool = False) -> None:
+    ``verbose`` counts ``-v``; ``links`` is ``-e``, ``quiet`` is ``-q``, ``checksums`` is False for
+    ``-K``, and ``all_vxlan`` is ``-T vxlan``.
+    """
+
+    def __init__(
+        self,
+        *,
+        whole_numbers: bool = False,
+        verbose: int = 0,
+        links: bool = False,
+        quiet: bool = False,
+        checksums: bool = True,
+        all_vxlan: bool = False,
+    ) -> None:
         self._numbers = None if whole_numbers else SequenceNumbers()
+        self._verbose = verbose
+        self._links = links
+        self._quiet = quiet
+        self._checksums = checksums
+        self._all_vxlan = all_vxlan
 
-    def line(self, frame: bytes, *, ethernet: bool) -> str:
+    def line(self, frame: bytes, *, ethernet: bool, depth: int = 0) -> str:
         """A frame, or a bare IPv4 packet."""
-        packet = frame[HEADER_LEN:] if ethernet else frame
-        seen = Seen.of(ethertype(frame) if ethernet else ETHERTYPE_IPV4, packet)
-        text = describe_frame(frame) if ethernet else describe_packet(packet)
-        if seen.proto == UDP and DNS_PORT in (seen.sport, seen.dport):
-            found = describe_dns(payload_of(packet))
-            return text.rpartition("UDP, length")[0] + found if found else text
-        if seen.proto == TCP and seen.sport:
-            text += describe_http(payload_of(packet), seen)
-            if self._numbers is not None:
-                return self._numbers.relative(text, seen)
+        if not ethernet:
+            return ("ip: " if self._links else "") + self._packet(frame, depth)
+        if len(frame) < HEADER_LEN:
+            return describe_frame(frame)
+        text = self.payload(frame, depth)
+        if not self._links:
+            return text
+        header = Frame.parse(frame)
+        addresses = f"{format_mac(header.src)} > {format_mac(header.dst)}"
+        return f"{addresses}, {self.link_type(header.ethertype)}, length {len(frame)}: {text}"
+
+    def link_type(self, number: int) -> str:
+        """The EtherType, as ``-e`` shows it."""
+        name = {ETHERTYPE_IPV4: "IPv4", ETHERTYPE_ARP: "ARP"}.get(number, "Unknown")
+        return name if self._quiet else f"ethertype {name} (0x{number:04x})"
+
+    def payload(self, frame: bytes, depth: int = 0) -> str:
+        """What an Ethernet frame carries."""
+        if ethertype(frame) == ETHERTYPE_IPV4:
+            return self._packet(frame[HEADER_LEN:], depth)
+        text = describe_frame(frame)
+        if self._verbose:
+            text = text.replace("ARP, ", "ARP, Ethernet (len 6), IPv4 (len 4), ", 1)
+        return text.removeprefix("ARP, ") if self._links else text
+
+    def _packet(self, packet: bytes, depth: int, *, quoted: bool = False) -> str:
+        """An IPv4 packet; one that is ``quoted`` in an ICMP error may be truncated."""
+        missing = ipv4.total_length(packet) - len(packet) if ipv4.has_header(packet) else 0
+        if quoted and missing > 0:
+            packet += bytes(missing)
+        try:
+            ip = ipv4.Ipv4.parse(packet)
+        except WireError:
+            return describe_packet(packet)
+        is_whole = missing <= 0 and not ipv4.is_fragment(packet)
+        text = "" if self._links else "IP "
+        if self._verbose:
+            bits = ((ipv4.MF, "+"), (ipv4.DF, "DF"))
+            flags = ", ".join(name for bit, name in bits if ip.frag & bit) or "none"
+            ecn = ("", ",ECT(1)", ",ECT(0)", ",CE")[ip.tos & 3]
+            text += (
+                f"(tos {ip.tos:#x}{ecn}, ttl {ip.ttl}, id {ip.ident}, "
+                f"offset {(ip.frag & ipv4.OFFSET_MASK) * 8}, flags [{flags}], "
+                f"proto {_PROTOCOLS.get(ip.proto, 'unknown')} ({ip.proto}), "
+                f"length {ipv4.total_length(packet)})\n    "
+            )
+        ends, _, rest = describe_packet(packet).removeprefix("IP ").partition(": ")
+        if not ipv4.is_later_fragment(packet) and not rest.startswith("[|"):
+            rest = self._transport(ip, Seen.of(ETHERTYPE_IPV4, packet), rest, depth, is_whole)
+        elif ipv4.is_later_fragment(packet):
+            rest = f"ip-proto-{ip.proto}"
+        return f"{text}{ends}: {rest}"
+
+    def _transport(self, ip: ipv4.Ipv4, seen: Seen, text: str, depth: int, is_whole: bool) -> str:
+        """Add the details of the options to the brief ``text`` of the transport layer."""
+        verifies = is_whole and self._checksums
+        if ip.proto == TCP:
+            return self._tcp(ip, seen, text, verifies)
+        if ip.proto == UDP:
+            prefix = (
+                _udp_checksum(ip) if verifies and self._verbose > 1 and not self._all_vxlan else ""
+            )
+            return prefix + self._udp(seen, text, depth)
+        if depth >= MAX_DEPTH:
+            return text
+        if ip.proto == IPIP:
+            return self._packet(ip.payload, depth + 1)
+        if ip.proto == ICMP and self._verbose:
+            if is_whole and checksum(ip.payload):
+                found, right = _checksums(ip.payload, icmpv4.CHECKSUM_OFFSET, 0)
+                text += f" (wrong icmp cksum {found:x} (->{right:x})!)"
+            if icmpv4.type_and_code(ip.payload, 0)[0] in _ICMP_ERRORS:
+                inner = ip.payload[icmpv4.HEADER_LEN :]
+                text += f"\n\t{self._packet(inner, depth + 1, quoted=True)}"
         return text
+
+    def _tcp(self, ip: ipv4.Ipv4, seen: Seen, text: str, verifies: bool) -> str:
+        data = payload_of(seen.packet)
+        if self._quiet:
+            return f"tcp {len(data)}"
+        details = ""
+        if self._verbose and verifies:
+            found, right = _checksums(ip.payload, tcp.CHECKSUM_OFFSET, _pseudo_header(ip))
+            verdict = "correct" if found == right else f"incorrect -> {right:#06x}"
+            details = f", cksum {found:#06x} ({verdict})"
+        if self._verbose > 1 and ", seq " not in text:
+            details += f", seq {seen.seq}"
+        text = text.replace("]", f"]{details}", 1)
+        if self._numbers is not None:
+            text = self._numbers.relative(text, seen)
+        return text + describe_http(data, seen, self._verbose)
+
+    def _udp(self, seen: Seen, text: str, depth: int) -> str:
+        data = payload_of(seen.packet)
+        if self._quiet and not self._all_vxlan:
+            return f"UDP, length {len(data)}" if text.startswith("VXLAN") else text
+        if (self._all_vxlan or seen.dport in VXLAN_PORTS) and depth < MAX_DEPTH:
+            with contextlib.suppress(WireError):
+                outer = vxlan.Vxlan.parse(data)
+                inner = self.line(outer.frame, ethernet=True, depth=depth + 1)
+                return f"VXLAN, flags [I] (0x08), vni {outer.vni}\n{inner}"
+        if DNS_PORT in (seen.sport, seen.dport):
+            return describe_dns(data, self._verbose) or text
+        return text
+
+
+def _pseudo_header(ip: ipv4.Ipv4) -> int:
+    return pseudo_header_sum(ip.src, ip.dst, ip.proto, len(ip.payload))
+
+
+def _checksums(message: bytes, at: int, initial: int) -> tuple[int, int]:
+    """Return the checksum that a message has at an offset, and the correct one."""
+    field = slice(at, at + 2)
+    cleared = bytearray(message)
+    cleared[field] = bytes(2)
+    found = int.from_bytes(message[field])
+    return found, checksum(bytes(cleared), initial) if checksum(message, initial) else found
+
+
+def _udp_checksum(ip: ipv4.Ipv4) -> str:
+    found, right = _checksums(ip.payload, udp.CHECKSUM_OFFSET, _pseudo_header(ip))
+    if not found:
+        return "[no cksum] "
+    return "[udp sum ok] " if found == right else f"[bad udp cksum {found:#06x} -> {right:#06x}!] "
 
 
 def ascii_of(packet: bytes) -> str:
@@ -129,14 +297,14 @@ def ascii_of(packet: bytes) -> str:
     return "".join(chr(each) if each in kept else "." for each in packet)
 
 
-def hex_of(packet: bytes) -> str:
-    """The packet as ``-X`` shows it."""
+def hex_of(packet: bytes, *, with_text: bool = True) -> str:
+    """The packet as ``-X`` shows it, or ``-x``."""
     lines = []
     for start in range(0, len(packet), _HEX_ROW):
         row = packet[start : start + _HEX_ROW]
         pairs = " ".join(row[at : at + 2].hex() for at in range(0, len(row), 2))
         shown = "".join(chr(each) if 32 < each < 127 else "." for each in row)
-        lines.append(f"\t0x{start:04x}:  {pairs:39}  {shown}")
+        lines.append(f"\t0x{start:04x}:  " + (f"{pairs:39}  {shown}" if with_text else pairs))
     return "\n".join(lines)
 
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import errno
 import math
+import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
@@ -13,14 +14,15 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
+from podwire.emulator.userland.shell.commands.net.probes import require_route_through
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
     os_error_text,
     parse_seconds,
 )
-from podwire.emulator.userland.shell.input import split_options
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.net.aio.stack import StackPing
@@ -83,7 +85,13 @@ _ERRORS = {
     (11, 1): "Frag reassembly time exceeded",
 }
 
-_WITH_VALUE = "ciwWstIMpQ"
+# Addresses are always numeric (-n).
+SYNTAX: Final = Syntax(
+    "4 a A b c= D i= I= M= n O p= q s= t= w= W=",
+    missing="6 B C d e f F l L m N Q r R S T U v V",
+    most=1,
+)
+MAX_PATTERN_BYTES: Final = 16
 
 
 @dataclass(slots=True)
@@ -102,24 +110,19 @@ class Options:
     # -M: "want" fragments what is too large before it is sent, "do" rejects it.
     discovery: str = "want"
     source: str = ""
+    pattern: bytes = b""
+    # Those of -a (bell), -A (adaptive interval), -D (timestamps) and -O (report missing replies).
+    flags: frozenset[str] = frozenset()
 
 
 def parse_options(argv: list[str]) -> Options:
     """Parse the command line; raises UsageError with ping's message."""
-    options = Options()
-    for letter, value in split_options(argv, _WITH_VALUE):
-        if not letter:
-            options.host = value
-        elif letter in _WITH_VALUE:
-            if not value:
-                raise UsageError(f"option requires an argument -- '{letter}'")
+    args = SYNTAX.parse(argv)
+    options = Options("".join(args.operands), quiet="q" in args, broadcast="b" in args)
+    options.flags = frozenset(args.flags.intersection("aADO"))
+    for letter, value in args.options:
+        if letter in "ciwWstIMp":
             _value(options, letter, value)
-        elif letter == "q":
-            options.quiet = True
-        elif letter == "b":
-            options.broadcast = True
-        elif letter not in "n46AOaDLrUvh":
-            raise UsageError(f"invalid option -- '{letter}'")
     return options
 
 
@@ -128,11 +131,17 @@ def _value(options: Options, letter: str, value: str) -> None:
         options.source = value
         return
     if letter == "M":
-        if value not in ("do", "dont", "probe", "want"):
+        if value == "probe":
+            raise not_emulated("-M probe")
+        if value not in ("do", "dont", "want"):
             raise UsageError(f"invalid -M argument: {value}")
         options.discovery = value
         return
-    if letter in "pQ":
+    if letter == "p":
+        if not re.fullmatch(r"[0-9a-fA-F]+", value):
+            raise UsageError(f"patterns must be specified as hex digits: {value}")
+        pairs = re.findall("..?", value)[:MAX_PATTERN_BYTES]
+        options.pattern = bytes(int(pair, 16) for pair in pairs)
         return
     number = parse_seconds(value)
     if number is None or (letter in "cst" and number != int(number)):
@@ -263,27 +272,32 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
             ctx.err(f"ping: Do you want to ping broadcast? {hint}\n")
             return 2
         ctx.err("WARNING: pinging broadcast address\n")
+    source = _source_address(ctx, options.source, parse_ip(address))
+    if options.pattern and not busybox and not options.quiet:
+        ctx.out(f"PATTERN: 0x{options.pattern.hex()}\n")
     try:
-        opened = ctx.network.open_ping(_source_address(ctx, options.source))
+        opened = ctx.network.open_ping(source)
     except OSError as error:
         ctx.err(f"ping: bind: {os_error_text(error)}\n")
         return 1 if busybox else 2
     with opened as sock:
-        return await _Session(ctx, options, address, sock, busybox=busybox).run()
+        return await _Session(ctx, options, address, sock, source, busybox=busybox).run()
 
 
 def _is_broadcast(ctx: ShellContext, ip: int) -> bool:
     return ip != 0 and ctx.ns.address_type(ip) is AddressType.BROADCAST
 
 
-def _source_address(ctx: ShellContext, source: str) -> str:
+def _source_address(ctx: ShellContext, source: str, destination: int) -> str:
     """The source address of ``-I``, which can be an address or a device."""
     if not source:
         return source
     with contextlib.suppress(UsageError):
         return format_ip(parse_ip(source))
-    found = [each.ip for each in ctx.ns.addrs() if each.dev == source]
-    return format_ip(found[0]) if found else ""
+    if source not in ctx.ns.devices:
+        raise OptionError(f"SO_BINDTODEVICE {source}: No such device", 2)
+    require_route_through(ctx, source, destination)
+    return format_ip(ctx.ns.source_address(destination) or 0)
 
 
 class _Session:
@@ -293,6 +307,7 @@ class _Session:
         options: Options,
         address: str,
         sock: StackPing,
+        source: str,
         *,
         busybox: bool,
     ) -> None:
@@ -300,6 +315,8 @@ class _Session:
         self._options = options
         self._address = address
         self._sock = sock
+        self._source = source
+        self._answered = asyncio.Event()
         self._busybox = busybox
         self._stats = Statistics()
         self._sent_at: dict[int, float] = {}
@@ -337,14 +354,22 @@ class _Session:
         last = max(self._sent_at.values(), default=first)
         elapsed = (ctx.clock.monotonic() if ctx.interrupt.is_set() else last) - first
         ctx.out(render_statistics(self._stats, options.host, elapsed, busybox=self._busybox))
-        return 0 if self._stats.received else 1
+        needed = options.count if options.deadline_s and options.count else 1
+        return 0 if self._stats.received >= needed else 1
 
     def _header(self) -> None:
         size, host = self._options.size, self._options.host
+        head = f"PING {host} ({self._address})" + (f" from {self._source}" if self._source else "")
         if self._busybox:
-            self._ctx.out(f"PING {host} ({self._address}): {size} data bytes\n")
-        else:
-            self._ctx.out(f"PING {host} ({self._address}) {size}({size + 28}) bytes of data.\n")
+            self._ctx.out(f"{head}: {size} data bytes\n")
+            return
+        if self._source:
+            head += f" {self._options.source if self._options.source != self._source else ''}:"
+        self._ctx.out(f"{head} {size}({size + 28}) bytes of data.\n")
+
+    def _print(self, line: str) -> None:
+        stamp = f"[{self._ctx.clock.time():.6f}] " if "D" in self._options.flags else ""
+        self._ctx.out(f"{stamp}{line}\n")
 
     def _no_route(self, error: OSError) -> int:
         text = os_error_text(error)
@@ -362,7 +387,9 @@ class _Session:
     def _send(self, seq: int) -> None:
         self._stats.sent += 1
         size = self._options.size
-        payload = (bytes(range(256)) * (size // 256 + 1))[:size]
+        pattern = self._options.pattern or bytes(range(256))
+        payload = (pattern * (size // len(pattern) + 1))[:size]
+        self._answered.clear()
         self._replied.discard(seq)
         self._sent_at[seq] = self._ctx.clock.monotonic()
         self._sock.send(
@@ -390,9 +417,19 @@ class _Session:
         options, clock = self._options, self._ctx.clock
         begun = clock.monotonic()
         seq = 1
-        while not options.count or seq < options.count:
-            # Relative to the start and not to the last packet, so that delays do not add up.
-            await asyncio.sleep(max(0.0, begun + seq * options.interval_s - clock.monotonic()))
+        # With a deadline, iputils' -c counts replies.
+        while (
+            not options.count or seq < options.count or (options.deadline_s and not self._busybox)
+        ):
+            if "A" in options.flags:
+                await asyncio.sleep(MIN_INTERVAL_S)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._answered.wait(), options.interval_s)
+            else:
+                # Relative to the start and not to the last packet, so that delays do not add up.
+                await asyncio.sleep(max(0.0, begun + seq * options.interval_s - clock.monotonic()))
+            if "O" in options.flags and seq & 0xFFFF not in self._replied:
+                self._print(f"no answer yet for icmp_seq={seq & 0xFFFF}")
             seq += 1
             try:
                 self._send(seq & 0xFFFF)
@@ -426,7 +463,7 @@ class _Session:
                 if (reply.icmp_type, reply.code) == (3, 4):
                     text = f"Frag needed and DF set (mtu = {reply.mtu})"
                 text = text or f"Bad ICMP type: {reply.icmp_type}"
-                self._ctx.out(f"From {source} icmp_seq={reply.seq} {text}\n")
+                self._print(f"From {source} icmp_seq={reply.seq} {text}")
             return
         sent_at = self._sent_at.get(reply.seq)
         if sent_at is None:
@@ -434,21 +471,23 @@ class _Session:
         rtt_ms = (self._ctx.clock.monotonic() - self._sock.waited_s - sent_at) * 1000
         duplicate = " (DUP!)" if reply.seq in self._replied else ""
         self._replied.add(reply.seq)
+        self._answered.set()
         if duplicate:
             self._stats.duplicates += 1
         else:
             self._stats.add(rtt_ms)
         if self._options.quiet:
             return
+        duplicate += "\a" if "a" in self._options.flags else ""
         if self._busybox:
-            self._ctx.out(
+            self._print(
                 f"{reply.size} bytes from {source}: seq={reply.seq - 1} ttl={reply.ttl} "
-                f"time={rtt_ms:.3f} ms{duplicate}\n"
+                f"time={rtt_ms:.3f} ms{duplicate}"
             )
         else:
-            self._ctx.out(
+            self._print(
                 f"{reply.size} bytes from {source}: icmp_seq={reply.seq} ttl={reply.ttl} "
-                f"time={format_ms(rtt_ms)} ms{duplicate}\n"
+                f"time={format_ms(rtt_ms)} ms{duplicate}"
             )
 
 

@@ -1,268 +1,189 @@
-"""traceroute, with the output of Dmitry Butskoy's version: UDP or ICMP probes with rising TTL."""
+"""traceroute, with the output of Dmitry Butskoy's version: UDP, ICMP or TCP probes."""
 
 from __future__ import annotations
 
 import asyncio
-from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
-from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.sock.errors import PacketTooLongError
+from podwire.emulator.net.wire import icmpv4, ipv4, tcp, udp
+from podwire.emulator.userland.shell.commands.net.probes import (
+    HEADERS,
+    Prober,
+    Reply,
+    host_names,
+    require_route_through,
+)
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
     os_error_text,
-    parse_seconds,
+    whole_number,
 )
-from podwire.emulator.userland.shell.input import split_options
-from podwire.emulator.userland.shell.names import ResolveError, parse_hosts, resolve
+from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax, not_emulated
 
-FIRST_PORT = 33434
+FIRST_PORT: Final = 33434
 # Probes sent at the same time (traceroute -N).
-SIMULTANEOUS = 16
-PACKET_BYTES = 60
-_MARKS = {0: "!N", 1: "!H", 2: "!P", 9: "!X", 10: "!X", 13: "!X"}
-_WITH_VALUE = "mfqwpNszi"
+SIMULTANEOUS: Final = 16
+PACKET_BYTES: Final = 60
+MAX_PACKET_BYTES: Final = 65000
+SYNTAX: Final = Syntax(
+    "4 F|dont-fragment f|first= I|icmp T|tcp U|udp i|interface= m|max-hops= N|sim-queries= n "
+    "p|port= q|queries= s|source= w|wait=",
+    missing="6 d|debug g|gateway t|tos l|flowlabel r z|sendwait e|extensions A|as-path-lookups "
+    "M|module O|options D|dccp P|protocol V v sport fwmark mtu back",
+    most=2,
+    status=2,
+)
+# By option: the protocol, the default port, and whether each probe takes the next port.
+_METHODS: Final = {
+    "": (udp.PROTO, FIRST_PORT, True),
+    "I": (ipv4.ICMP, 1, True),
+    "T": (tcp.PROTO, 80, False),
+    "U": (udp.PROTO, 53, False),
+}
+_MARKS: Final = {0: "!N", 1: "!H", 2: "!P", 3: "", 9: "!X", 10: "!X", 13: "!X"}
+# By option: its default, its maximum, and the message for a value that is out of range.
+_RANGES: Final = {
+    "m": (30, 255, "max hops cannot be more than 255"),
+    "f": (1, 255, "first hop out of range"),
+    "q": (3, 10, "no more than 10 probes per hop"),
+}
 USAGE = """Usage:
-  traceroute [ -46dFITnreAUDV ] [ -f first_ttl ] [ -m max_ttl ] [ -N squeries ] [ -p port ] \
-[ -q nqueries ] [ -s src_addr ] [ -w MAX,HERE,NEAR ] host [ packetlen ]
+  traceroute [ -4FITnU ] [ -f first_ttl ] [ -m max_ttl ] [ -N squeries ] [ -p port ] \
+[ -q nqueries ] [ -s src_addr ] [ -w MAX ] host [ packetlen ]
 """
 
 
-@dataclass(slots=True)
-class Options:
-    """The command line."""
-
-    host: str = ""
-    max_ttl: int = 30
-    first_ttl: int = 1
-    queries: int = 3
-    wait_s: float = 5.0
-    port: int = FIRST_PORT
-    numeric: bool = False
-    icmp: bool = False
-
-
-class Reply(NamedTuple):
-    """The reply to one probe; ``mark`` is ``!H`` etc., ``final`` means that the trace ends."""
-
-    source: int
-    rtt_ms: float
-    mark: str
-    final: bool
-
-
-@dataclass(slots=True)
-class Hop:
-    """The answers for one TTL, in the order of the probes; None for a probe without an answer."""
-
-    ttl: int
-    answers: list[Reply | None] = field(default_factory=list)
-
-
-def parse_options(argv: list[str]) -> Options:
-    """Parse the command line; raises UsageError with traceroute's message."""
-    options = Options()
-    for letter, value in split_options(argv, _WITH_VALUE):
-        if not letter:
-            # The packet's length may follow the host.
-            options.host = options.host or value
-        elif letter in _WITH_VALUE:
-            _value(options, letter, value)
-        elif letter == "n":
-            options.numeric = True
-        elif letter == "I":
-            options.icmp = True
-        elif letter not in "46drUbl":
-            raise UsageError(f"Bad option `-{letter}' (argc 1)")
-    return options
-
-
-def _value(options: Options, letter: str, value: str) -> None:
-    if letter in "Nszi":
-        return
-    number = parse_seconds(value.partition(",")[0])
-    if number is None:
-        raise UsageError(f"Cannot handle `-{letter}' option with arg `{value}' (argc 1)")
-    match letter:
-        case "m":
-            if not 1 <= number <= 255:
-                raise UsageError("max hops cannot be more than 255")
-            options.max_ttl = int(number)
-        case "f":
-            if not 1 <= number <= 255:
-                raise UsageError("first hop out of range")
-            options.first_ttl = int(number)
-        case "q":
-            if not 1 <= number <= 10:
-                raise UsageError("no more than 10 probes per hop")
-            options.queries = int(number)
-        case "w":
-            options.wait_s = number
-        case "p":
-            if not 1 <= number <= 65535:
-                raise UsageError(f"Cannot handle `-p' option with arg `{value}' (argc 1)")
-            options.port = int(number)
-
-
-def render_hop(hop: Hop, names: dict[int, str]) -> str:
-    """The line of one hop; ``names`` maps addresses to names, if empty only addresses are shown."""
-    line = f"{hop.ttl:2d} "
+def render_hop(ttl: int, replies: list[Reply | None], names: dict[int, str] | None) -> str:
+    """The line of one hop; without ``names``, only addresses are shown."""
+    line = f"{ttl:2d} "
     shown = None
-    for reply in hop.answers:
+    for reply in replies:
         if reply is None:
             line += " *"
             continue
         if reply.source != shown:
             shown = reply.source
             text = format_ip(reply.source)
-            line += f" {names.get(reply.source, text)} ({text})" if names else f" {text}"
+            line += f" {text}" if names is None else f" {names.get(reply.source, text)} ({text})"
         line += f"  {reply.rtt_ms:.3f} ms"
-        if reply.mark:
-            line += f" {reply.mark}"
+        if reply.icmp_type == icmpv4.UNREACHABLE and reply.code != icmpv4.PORT:
+            other = f"!F-{reply.mtu}" if reply.code == icmpv4.FRAG_NEEDED else f"!<{reply.code}>"
+            line += f" {_MARKS.get(reply.code, other)}"
     return line + "\n"
 
 
-class Prober:
-    """Sends probes and waits for their answers."""
+def _count(args: Arguments, letter: str) -> int:
+    default, most, message = _RANGES[letter]
+    number = args.number(letter, default)
+    if not 1 <= number <= most:
+        raise UsageError(message)
+    return number
 
-    def __init__(self, ctx: ShellContext, options: Options, address: str) -> None:
-        self._ctx = ctx
-        self._options = options
-        self._address = address
-        self._slots = asyncio.Semaphore(SIMULTANEOUS)
 
-    async def probe(self, ttl: int, number: int) -> Reply | None:
-        async with self._slots:
-            if self._options.icmp:
-                return await self._echo(ttl, number)
-            return await self._datagram(ttl, number)
+class _Trace:
+    """One run; raises UsageError with traceroute's message for an invalid value."""
 
-    async def _echo(self, ttl: int, number: int) -> Reply | None:
-        result = await self._ctx.network.ping(
-            self._address, seq=number + 1, ttl=ttl, timeout=self._options.wait_s
+    def __init__(self, ctx: ShellContext, args: Arguments) -> None:
+        self._ctx, self._args = ctx, args
+        method = next((name for name, _ in reversed(args.options) if name in _METHODS), "")
+        self._proto, port, self._counts_up = _METHODS[method]
+        self._port = args.number("p", port)
+        if not 1 <= self._port <= 65535:
+            raise UsageError(f"Cannot handle `-p' option with arg `{self._port}' (argc 1)")
+        self._ttls = range(_count(args, "f"), _count(args, "m") + 1)
+        if not self._ttls:
+            raise UsageError("first hop out of range")
+        self._queries = _count(args, "q")
+        self._slots = asyncio.Semaphore(args.number("N", SIMULTANEOUS, 1))
+        if "," in args.value("w", ""):
+            raise not_emulated("-w with HERE and NEAR", 2)
+        self._wait_s = args.seconds("w", 5.0)
+        self._source = parse_ip(args.value("s", "0.0.0.0"))
+        self._size = 46 if ctx.style == "busybox" and method != "T" else PACKET_BYTES
+        for text in args.operands[1:]:
+            size = whole_number(text)
+            if size is None or size > MAX_PACKET_BYTES:
+                raise UsageError(f'Cannot handle "packetlen" cmdline arg `{text}\' on position 2')
+            if method == "T":
+                raise not_emulated("a packet length with -T", 2)
+            self._size = max(size, HEADERS)
+
+    async def run(self, host: str, address: int) -> int:
+        ctx, args = self._ctx, self._args
+        if (device := args.value("i")) is not None:
+            require_route_through(ctx, device, address)
+        prober = Prober(ctx, address, self._proto, self._wait_s, self._source, "F" in args)
+        ctx.out(
+            f"traceroute to {host} ({format_ip(address)}), {self._ttls[-1]} hops max, "
+            f"{self._size} byte packets"
         )
-        if result is None:
-            return None
-        reply = result.answer
-        final = reply.icmp_type != 11
-        mark = _MARKS.get(reply.code, "") if reply.icmp_type == 3 else ""
-        return Reply(reply.source, result.rtt_s * 1000, mark, final)
-
-    async def _datagram(self, ttl: int, number: int) -> Reply | None:
-        clock = self._ctx.clock
-        remote = Endpoint(parse_ip(self._address), self._options.port + number & 0xFFFF)
-        sock = self._ctx.network.sockets.udp_bind(0, 0)
-        arrived = asyncio.Event()
-        sock.notify = arrived.set
-        sock.want_reports = True
+        ttls = [ttl for ttl in self._ttls for _ in range(self._queries)]
+        failure = ""
         try:
-            began = clock.monotonic()
-            sock.send(bytes(PACKET_BYTES - 28), remote, ttl=ttl)
-            async with asyncio.timeout(self._options.wait_s):
-                while True:
-                    await arrived.wait()
-                    arrived.clear()
-                    took = (clock.monotonic() - began) * 1000
-                    if sock.reports:
-                        report = sock.reports.popleft()
-                        final = report.icmp_type == 3
-                        mark = _MARKS.get(report.code, "") if final else ""
-                        return Reply(report.reporter, took, mark, final)
-                    if (datagram := sock.receive()) is not None:
-                        return Reply(datagram.source.ip, took, "", final=True)
-        except TimeoutError:
-            return None
-        finally:
-            sock.close()
+            async with asyncio.TaskGroup() as group:
+                tasks = [
+                    group.create_task(self._probe(prober, ttl, number), name=f"traceroute.{number}")
+                    for number, ttl in enumerate(ttls)
+                ]
+                await self._print_hops(tasks)
+                for pending in tasks:
+                    pending.cancel()
+        except* OSError as failures:
+            first = failures.exceptions[0]
+            failure = f"connect: {os_error_text(first) if isinstance(first, OSError) else first}"
+        if failure:
+            ctx.err(f"\n{failure}\n")
+        return 1 if failure else 0
+
+    async def _probe(self, prober: Prober, ttl: int, number: int) -> Reply | None:
+        async with self._slots:
+            port = self._port + number & 0xFFFF if self._counts_up else self._port
+            try:
+                return await prober.probe(ttl, port, self._size)
+            except PacketTooLongError as error:
+                local = prober.source or self._ctx.ns.source_address(prober.address) or 0
+                return Reply(local, 0.0, 0, icmpv4.UNREACHABLE, icmpv4.FRAG_NEEDED, error.mtu)
+
+    async def _print_hops(self, tasks: list[asyncio.Task[Reply | None]]) -> None:
+        ctx = self._ctx
+        names = None if "n" in self._args else host_names(ctx)
+        for row, ttl in enumerate(self._ttls):
+            start = row * self._queries
+            replies = [await task for task in tasks[start : start + self._queries]]
+            ctx.out(("" if row else "\n") + render_hop(ttl, replies, names))
+            await ctx.stdout.drain()
+            if ctx.interrupt.is_set() or any(reply and reply.final for reply in replies):
+                return
 
 
 async def traceroute(ctx: ShellContext, argv: list[str]) -> int:
     """Print each hop with the times of its probes."""
+    args = SYNTAX.parse(argv)
     try:
-        options = parse_options(argv)
+        trace = _Trace(ctx, args)
+    except OptionError:
+        raise
     except UsageError as error:
         ctx.err(f"{error}\n")
         return 2
-    if not options.host:
+    if not args.operands:
         ctx.err(COMMAND.usage)
         return 2
+    host = args.operands[0]
     try:
-        address = await resolve(ctx, options.host)
+        address = await resolve(ctx, host)
     except ResolveError:
         ctx.err(
-            f"{options.host}: Name or service not known\n"
-            f'Cannot handle "host" cmdline arg `{options.host}\' on position 1 (argc 1)\n'
+            f"{host}: Name or service not known\n"
+            f'Cannot handle "host" cmdline arg `{host}\' on position 1 (argc 1)\n'
         )
         return 2
-    size = 46 if ctx.style == "busybox" else PACKET_BYTES
-    ctx.out(
-        f"traceroute to {options.host} ({address}), {options.max_ttl} hops max, {size} byte packets"
-    )
-    prober = Prober(ctx, options, address)
-    failure = ""
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = _start(group, prober, options)
-            await _print_hops(ctx, options, tasks)
-            for pending in (task for row in tasks for task in row):
-                pending.cancel()
-    except* OSError as failures:
-        first = failures.exceptions[0]
-        failure = os_error_text(first) if isinstance(first, OSError) else str(first)
-    if failure:
-        ctx.err(f"\nconnect: {failure}\n")
-        return 1
-    return 0
-
-
-def _start(
-    group: asyncio.TaskGroup, prober: Prober, options: Options
-) -> list[list[asyncio.Task[Reply | None]]]:
-    rows = []
-    number = 0
-    for ttl in range(options.first_ttl, options.max_ttl + 1):
-        row = []
-        for _ in range(options.queries):
-            row.append(group.create_task(prober.probe(ttl, number), name=f"traceroute.{number}"))
-            number += 1
-        rows.append(row)
-    return rows
-
-
-async def _print_hops(
-    ctx: ShellContext, options: Options, rows: list[list[asyncio.Task[Reply | None]]]
-) -> None:
-    names = {} if options.numeric else _names(ctx)
-    for ttl, row in enumerate(rows, options.first_ttl):
-        hop = Hop(ttl, [await task for task in row])
-        if ttl == options.first_ttl:
-            ctx.out("\n")
-        shown = names
-        if not options.numeric:
-            shown = names or {-1: ""}
-        ctx.out(render_hop(hop, shown))
-        await ctx.stdout.drain()
-        if any(reply is not None and reply.final for reply in hop.answers):
-            return
-        if ctx.interrupt.is_set():
-            return
-
-
-def _names(ctx: ShellContext) -> dict[int, str]:
-    """The addresses in /etc/hosts with their first names; there is no other reverse lookup."""
-    try:
-        table = parse_hosts(ctx.files.read("/etc/hosts").decode("utf-8", "replace"))
-    except OSError:
-        return {}
-    names: dict[int, str] = {}
-    for name, address in table.items():
-        try:
-            names.setdefault(parse_ip(address), name)
-        except UsageError:
-            continue
-    return names
+    return await trace.run(host, parse_ip(address))
 
 
 COMMAND: Final = Command(traceroute, usage=USAGE)
