@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING
+
+from podwire.emulator.userland.dns.core.lookup import Sending
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -13,23 +16,107 @@ if TYPE_CHECKING:
 _LENGTH_BYTES = 2
 
 
-class _Waiter(asyncio.DatagramProtocol):
-    """Takes one datagram for each query's id; an ICMP error ends the wait."""
+class _Socket(asyncio.DatagramProtocol):
+    """A connected UDP socket that keeps one response for each query's id."""
 
-    def __init__(self, queries: Sequence[bytes]) -> None:
-        self._answers: dict[bytes, bytes | None] = dict.fromkeys(query[:2] for query in queries)
-        self.done: asyncio.Future[list[bytes]] = asyncio.get_running_loop().create_future()
+    _transport: asyncio.DatagramTransport
+
+    def __init__(self, responses: dict[bytes, bytes | None]) -> None:
+        self._responses = responses
+        self._changed = asyncio.Event()
+        self._error: Exception | None = None
+
+    @classmethod
+    async def open(
+        cls, network: StackNetwork, server: tuple[str, int], responses: dict[bytes, bytes | None]
+    ) -> _Socket:
+        transport, socket = await network.create_datagram_endpoint(
+            lambda: cls(responses), remote_addr=server
+        )
+        socket._transport = transport
+        return socket
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        if data[:2] in self._answers and not self.done.done():
-            self._answers[data[:2]] = data
-            responses = [response for response in self._answers.values() if response is not None]
-            if len(responses) == len(self._answers):
-                self.done.set_result(responses)
+        if data[:2] in self._responses:
+            self._responses[data[:2]] = data
+            self._changed.set()
 
     def error_received(self, exc: Exception) -> None:
-        if not self.done.done():
-            self.done.set_exception(exc)
+        self._error = exc
+        self._changed.set()
+
+    async def query(self, queries: Sequence[bytes]) -> None:
+        """Send the queries and wait for all responses; an ICMP error raises OSError."""
+        for query in queries:
+            self._transport.sendto(query)
+        while any(self._responses[query[:2]] is None for query in queries):
+            if self._error is not None:
+                raise self._error
+            self._changed.clear()
+            await self._changed.wait()
+
+    def close(self) -> None:
+        self._transport.close()
+
+
+class StubClient:
+    """Sends the queries of one lookup as libc does, including its retries after a partial loss.
+
+    If only one of two responses arrives, glibc waits out the timeout and then behaves as with
+    ``single-request``; if that happens again, as with ``single-request-reopen``.
+    """
+
+    def __init__(self, network: StackNetwork) -> None:
+        self._network = network
+        self._fallback: Sending | None = None
+
+    async def send(
+        self,
+        server: tuple[str, int],
+        queries: Sequence[bytes],
+        *,
+        tcp: bool,
+        timeout_s: float,
+        sending: Sending,
+    ) -> Sequence[bytes | None]:
+        """Return the response to each query, or None; raises OSError."""
+        if tcp:
+            return await send_queries(self._network, server, queries, tcp=True, timeout_s=timeout_s)
+        sending = self._fallback or sending
+        ids = [query[:2] for query in queries]
+        responses: dict[bytes, bytes | None] = dict.fromkeys(ids)
+        socket = await _Socket.open(self._network, server, responses)
+        try:
+            while True:
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(timeout_s):
+                        if sending in (Sending.PARALLEL, Sending.MUSL):
+                            await socket.query(queries)
+                            break
+                        for index, query in enumerate(queries):
+                            if sending is Sending.REOPEN and index:
+                                socket.close()
+                                socket = await _Socket.open(self._network, server, responses)
+                            await socket.query([query])
+                        break
+                if sending is Sending.REOPEN or not any(responses.values()):
+                    break
+                if sending is Sending.MUSL:
+                    async with asyncio.timeout(timeout_s):
+                        await socket.query([each for each in queries if not responses[each[:2]]])
+                    break
+                sending = Sending.SINGLE if sending is Sending.PARALLEL else Sending.REOPEN
+                self._fallback = sending
+                responses.update(dict.fromkeys(ids))
+                if sending is Sending.REOPEN:
+                    socket.close()
+                    socket = await _Socket.open(self._network, server, responses)
+        except TimeoutError:
+            # musl's retry was lost too; the caller sees which response is missing.
+            pass
+        finally:
+            socket.close()
+        return [responses[each] for each in ids]
 
 
 async def send_queries(
@@ -51,15 +138,13 @@ async def send_queries(
 async def _by_udp(
     network: StackNetwork, server: tuple[str, int], queries: Sequence[bytes]
 ) -> list[bytes]:
-    transport, waiter = await network.create_datagram_endpoint(
-        lambda: _Waiter(queries), remote_addr=server
-    )
+    responses: dict[bytes, bytes | None] = dict.fromkeys(query[:2] for query in queries)
+    socket = await _Socket.open(network, server, responses)
     try:
-        for query in queries:
-            transport.sendto(query)
-        return await waiter.done
+        await socket.query(queries)
     finally:
-        transport.close()
+        socket.close()
+    return [response for response in responses.values() if response is not None]
 
 
 async def _by_tcp(

@@ -11,7 +11,7 @@ from dns.rdatatype import PTR
 from podwire.emulator.userland.dns.core.lookup import NO_CLIENT, LookupFailedError, Round, addresses
 from podwire.emulator.userland.dns.core.message import Request, encode_query, parse_reply
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
-from podwire.emulator.userland.dns.exchange import send_queries
+from podwire.emulator.userland.dns.exchange import StubClient
 
 if TYPE_CHECKING:
     import random
@@ -36,10 +36,11 @@ async def find(
     """The complete name and its addresses; raises socket.gaierror."""
     resolution = addresses(name, parse_resolv_conf(resolv_conf), libc, rng)
     replies: list[Reply | None] | None = None
+    client = StubClient(network)
     try:
         while True:
             step = next(resolution) if replies is None else resolution.send(replies)
-            replies = await _query(network, step)
+            replies = await _query(client, step)
     except StopIteration as done:
         found: Found = done.value
         return found
@@ -47,19 +48,19 @@ async def find(
         raise socket.gaierror(error.number, str(error)) from None
 
 
-async def _query(network: StackNetwork, step: Round) -> list[Reply | None]:
+async def _query(client: StubClient, step: Round) -> list[Reply | None]:
     try:
-        responses = await send_queries(
-            network,
+        responses = await client.send(
             (step.server, DNS_PORT),
             [encode_query(question) for question in step.questions],
             tcp=step.tcp,
             timeout_s=step.timeout_s,
+            sending=step.sending,
         )
     except OSError:
         return [None] * len(step.questions)
     return [
-        parse_reply(data, question)
+        None if data is None else parse_reply(data, question)
         for data, question in zip(responses, step.questions, strict=True)
     ]
 
@@ -70,7 +71,8 @@ async def name_of(network: StackNetwork, address: str, resolv_conf: str, rng: ra
     name = ".".join(reversed(address.split("."))) + ".in-addr.arpa."
     question = Request(name, name, int(PTR), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
     for server in config.nameservers * config.attempts:
-        (reply,) = await _query(network, Round(server, (question,), False, config.timeout_s))
+        step = Round(server, (question,), config.use_tcp, config.timeout_s)
+        (reply,) = await _query(StubClient(network), step)
         if reply is not None and reply.answer:
             return reply.answer[-1].data.to_text().rstrip(".")
         if reply is not None and reply.rcode in (NOERROR, NXDOMAIN):

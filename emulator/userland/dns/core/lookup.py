@@ -5,6 +5,7 @@ glibc and musl differ in search order, in when the search stops, and in their er
 
 from __future__ import annotations
 
+import enum
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -42,6 +43,17 @@ NO_CLIENT: Final = Client("", 0, "udp")
 _FOUND_OUT: Final = (dns.rcode.NOERROR, dns.rcode.NXDOMAIN)
 
 
+class Sending(enum.Enum):
+    """How the queries for A and AAAA are sent over UDP."""
+
+    # glibc: both immediately; AAAA after the response for A; the same, from a new port.
+    PARALLEL = enum.auto()
+    SINGLE = enum.auto()
+    REOPEN = enum.auto()
+    # musl: both immediately, and one without a response again from the same port.
+    MUSL = enum.auto()
+
+
 class Round(NamedTuple):
     """Questions sent together to one server; the driver sends back a reply or None for each."""
 
@@ -49,6 +61,7 @@ class Round(NamedTuple):
     questions: tuple[Request, ...]
     tcp: bool
     timeout_s: float
+    sending: Sending = Sending.PARALLEL
 
 
 class Found(NamedTuple):
@@ -116,11 +129,23 @@ def _query(
     )
     # musl divides its time between the attempts, glibc restarts the timeout for each.
     wait = config.timeout_s / config.attempts if libc == "musl" else config.timeout_s
+    servers, sending, tcp = config.nameservers, Sending.MUSL, False
+    if libc != "musl":
+        tcp = config.use_tcp
+        sending = Sending.SINGLE if config.single_request else Sending.PARALLEL
+        sending = Sending.REOPEN if config.reopen else sending
+        first = rng.randrange(len(servers)) if config.rotate else 0
+        servers = servers[first:] + servers[:first]
     for _ in range(config.attempts):
-        for server in config.nameservers:
-            replies = yield Round(server, questions, config.use_tcp, wait)
+        for server in servers:
+            replies = yield Round(server, questions, tcp, wait, sending)
             if any(reply is not None and reply.truncated for reply in replies):
                 replies = yield Round(server, questions, True, wait)
+            if replies[0] is not None and replies[1] is None:
+                # The retries for AAAA have failed too: musl gives up, glibc does without it.
+                if libc == "musl":
+                    return [], EAI_AGAIN
+                replies = replies[:1]
             if any(reply is None or reply.rcode not in _FOUND_OUT for reply in replies):
                 continue
             found = [reply for reply in replies if reply is not None]

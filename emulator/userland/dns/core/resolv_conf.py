@@ -24,6 +24,8 @@ class ResolvConf:
     attempts: int = 2
     use_tcp: bool = False
     rotate: bool = False
+    single_request: bool = False
+    reopen: bool = False
 
 
 def parse_resolv_conf(text: str) -> ResolvConf:
@@ -50,6 +52,8 @@ def parse_resolv_conf(text: str) -> ResolvConf:
         max(_number(options, "attempts", 2, MAX_ATTEMPTS), 1),
         "use-vc" in options,
         "rotate" in options,
+        "single-request" in options,
+        "single-request-reopen" in options,
     )
 
 
