@@ -35,6 +35,18 @@ class OptionError(UsageError):
         self.status = status
 
 
+class UnknownOptionError(OptionError):
+    """An option that the real tool lacks too; ``word`` is for tools with their own message."""
+
+    def __init__(self, message: str, status: int, word: str) -> None:
+        super().__init__(message, status)
+        self.word = word
+
+
+class MissingValueError(UnknownOptionError):
+    """The last word is an option that needs a value."""
+
+
 def not_emulated(what: str, status: int = 1) -> OptionError:
     """Build the error for an option, value or operand that only the real tool supports."""
     return OptionError(f"{what} is not emulated", status)
@@ -147,7 +159,7 @@ class Syntax:
         name, equals, value = word[2:].partition("=")
         known = [each for each in self._names if len(each) > 1 and name and each.startswith(name)]
         if not known:
-            raise OptionError(f"unrecognized option '{word}'", self._status)
+            raise UnknownOptionError(f"unrecognized option '{word}'", self._status, word)
         if name not in known:
             if len({self._names[each] for each in known}) > 1:
                 raise OptionError(f"option '--{name}' is ambiguous", self._status)
@@ -158,13 +170,13 @@ class Syntax:
         if equals and not kind:
             raise OptionError(f"option '--{name}' doesn't allow an argument", self._status)
         if kind == _REQUIRED and not equals:
-            value = self._next(words, f"option '--{name}' requires an argument")
+            value = self._next(word, words, f"option '--{name}' requires an argument")
         return first, value
 
     def _short(self, word: str, words: Iterator[str]) -> Iterator[tuple[str, str]]:
         for end, letter in enumerate(word[1:], 2):
             if letter not in self._names:
-                raise OptionError(f"invalid option -- '{letter}'", self._status)
+                raise UnknownOptionError(f"invalid option -- '{letter}'", self._status, word)
             first, kind = self._names[letter]
             if not first:
                 raise not_emulated(f"-{letter}", self._status)
@@ -174,13 +186,13 @@ class Syntax:
             if word[end:] or kind == _OPTIONAL:
                 yield first, word[end:]
             else:
-                yield first, self._next(words, f"option requires an argument -- '{letter}'")
+                yield first, self._next(word, words, f"option requires an argument -- '{letter}'")
             return
 
-    def _next(self, words: Iterator[str], complaint: str) -> str:
+    def _next(self, word: str, words: Iterator[str], complaint: str) -> str:
         value = next(words, None)
         if value is None:
-            raise OptionError(complaint, self._status)
+            raise MissingValueError(complaint, self._status, word)
         return value
 
 

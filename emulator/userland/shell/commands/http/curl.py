@@ -7,11 +7,12 @@ import base64
 import errno
 import posixpath
 import ssl
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+import zlib
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urljoin
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip
 from podwire.emulator.userland.shell.commands.http.curl_body import (
     JSON,
     Body,
@@ -25,21 +26,37 @@ from podwire.emulator.userland.shell.commands.http.curl_options import (
     Options,
     parse_options,
 )
-from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.commands.http.curl_write_out import (
+    Transfer,
+    render_write_out,
+    unsupported_variable,
+)
+from podwire.emulator.userland.shell.context import (
+    Command,
+    ShellContext,
+    os_error_text,
+    whole_number,
+)
 from podwire.emulator.userland.shell.http import (
+    CHUNK_BYTES,
     BadReplyError,
     EmptyReplyError,
     Exchange,
     ShortBodyError,
     Url,
 )
+from podwire.emulator.userland.shell.input import all_lines
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.userland.shell.http import Head
 
-# curl's default for --max-redirs.
-MAX_REDIRECTS = 50
+# The responses that --retry treats as transient, and the limit of its doubling delay.
+_TRANSIENT: Final = (408, 429, 500, 502, 503, 504)
+MAX_RETRY_DELAY_S: Final = 600.0
 USAGE = """Usage: curl [options...] <url>
  -d, --data <data>          HTTP POST data
  -f, --fail                 Fail fast with no output on HTTP errors
@@ -63,77 +80,118 @@ For all options use the manual or "--help all".
 class CurlError(Exception):
     """A failed transfer, with curl's exit code and message."""
 
-    def __init__(self, code: int, text: str) -> None:
+    def __init__(self, code: int, text: str, *, is_refused: bool = False) -> None:
         super().__init__(text)
         self.code = code
+        self.is_refused = is_refused
 
 
-@dataclass(slots=True)
-class Transfer:
-    """The data of one transfer for ``-w``; times are seconds since its start."""
+class _TimedContext(ssl.SSLContext):
+    """Reports the start of the TLS handshake, which is when TCP has connected."""
 
-    url: str
-    started: float
-    status: int = 0
-    remote_ip: str = ""
-    remote_port: int = 0
-    local: tuple[str, int] = ("", 0)
-    size: int = 0
-    sent: int = 0
-    header_size: int = 0
-    connect_s: float = 0.0
-    pretransfer_s: float = 0.0
-    first_byte_s: float = 0.0
-    total_s: float = 0.0
-    redirects: int = 0
-    content_type: str = ""
+    on_handshake: Callable[[], None]
+
+    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:
+        self.on_handshake()
+        return super().wrap_bio(*args, **kwargs)
 
 
 async def curl(ctx: ShellContext, argv: list[str]) -> int:
     """Transfer each URL; returns the exit code of the last failure, else 0."""
-    if argv[1:2] in (["-h"], ["--help"], ("-h",), ("--help",)):
-        ctx.out(COMMAND.usage)
-        return 0
-    if argv[1:2] in (["-V"], ["--version"], ("-V",), ("--version",)):
-        ctx.out(f"{user_agent(ctx).replace('/', ' ')} (x86_64-pc-linux-gnu)\nProtocols: http \n")
-        return 0
     try:
         options = parse_options(argv)
     except UsageError as error:
         ctx.err(str(error))
         return 2
+    if options.on("help"):
+        ctx.out(COMMAND.usage)
+        return 0
+    if options.on("version"):
+        ctx.out(f"{user_agent(ctx).replace('/', ' ')} (x86_64-pc-linux-gnu)\nProtocols: http \n")
+        return 0
     if not options.urls:
         ctx.err(HELP_HINT)
         return 2
+    template = options.write_out
+    if template.startswith("@"):
+        template = "".join(await all_lines(ctx, [template[1:]], "curl"))
+        if ctx.status:
+            return 26
+    if name := unsupported_variable(template):
+        raise not_emulated(f"the --write-out variable '{name}'", 2)
+    if options.dump_header not in ("", "-"):
+        ctx.files.write(ctx.path(options.dump_header), b"")
     status = 0
-    for url in options.urls:
-        transfer = Transfer(url, ctx.clock.monotonic())
+    for index, url in enumerate(options.urls):
+        output = options.outputs[index] if index < len(options.outputs) else ""
         try:
-            async with asyncio.timeout(options.max_time or None):
-                await _transfer(ctx, options, transfer)
-        except TimeoutError:
-            status = 28
-            elapsed = round((ctx.clock.monotonic() - transfer.started) * 1000)
-            what = (
-                f"Operation timed out after {elapsed} milliseconds with "
-                f"{transfer.size} bytes received"
-                if transfer.connect_s
-                else f"Connection timed out after {elapsed} milliseconds"
+            transfer = await _with_retries(
+                ctx, options, url, url.rpartition("/")[2] if output is None else output
             )
-            _print_error(ctx, options, 28, what)
-        except CurlError as error:
-            status = error.code
-            _print_error(ctx, options, error.code, str(error))
         except BrokenPipeError:
             return 23
-        transfer.total_s = ctx.clock.monotonic() - transfer.started
-        if options.write_out:
-            ctx.out(render_write_out(options.write_out, transfer, status))
+        status = transfer.exit_code or status
+        out, err = render_write_out(template, transfer)
+        ctx.out(out)
+        ctx.err(err)
     return status
 
 
+async def _with_retries(ctx: ShellContext, options: Options, url: str, output: str) -> Transfer:
+    """Transfer a URL, again after transient errors with --retry; returns the last attempt."""
+    began = ctx.clock.monotonic()
+    left, backoff = int(options.retry), 1.0
+    while True:
+        transfer = Transfer(url, ctx.clock.monotonic(), output)
+        error = await _attempt(ctx, options, transfer)
+        transfer.total_s = ctx.clock.monotonic() - transfer.started
+        if error is not None:
+            transfer.exit_code, transfer.error = error.code, str(error)
+            _print_error(ctx, options, error.code, str(error))
+        problem = _transient_problem(options, transfer, error)
+        if not (problem and left) or 0 < options.retry_max_time <= ctx.clock.monotonic() - began:
+            return transfer
+        delay = transfer.retry_after_s or options.retry_delay or backoff
+        if not options.on("silent"):
+            ctx.err(
+                f"Warning: Problem {problem}. Will retry in {delay:.0f} seconds. "
+                f"{left} retries left.\n"
+            )
+        await asyncio.sleep(delay)
+        left, backoff = left - 1, min(backoff * 2, MAX_RETRY_DELAY_S)
+
+
+def _transient_problem(options: Options, transfer: Transfer, error: CurlError | None) -> str:
+    """Return curl's words for a reason to retry, or ""."""
+    if transfer.exit_code in (6, 28):
+        return ": timeout"
+    if error is not None and error.is_refused and options.on("retry-connrefused"):
+        return ": connection refused"
+    if transfer.exit_code in (0, 22) and transfer.status in _TRANSIENT:
+        return ": HTTP error"
+    return "(retrying all errors)" if error is not None and options.on("retry-all-errors") else ""
+
+
+async def _attempt(ctx: ShellContext, options: Options, transfer: Transfer) -> CurlError | None:
+    try:
+        async with asyncio.timeout(options.max_time or None):
+            await _transfer(ctx, options, transfer)
+    except TimeoutError:
+        after = f"timed out after {round(_elapsed(ctx, transfer) * 1000)} milliseconds"
+        if transfer.connects:
+            return CurlError(28, f"Operation {after} with {transfer.size} bytes received")
+        return CurlError(28, f"{'Resolving' if transfer.is_resolving else 'Connection'} {after}")
+    except CurlError as error:
+        return error
+    return None
+
+
+def _elapsed(ctx: ShellContext, transfer: Transfer) -> float:
+    return ctx.clock.monotonic() - transfer.started
+
+
 def _print_error(ctx: ShellContext, options: Options, code: int, text: str) -> None:
-    if not options.on("silent") or options.on("show_error"):
+    if not options.on("silent") or options.on("show-error"):
         ctx.err(f"curl: ({code}) {text}\n")
 
 
@@ -149,9 +207,10 @@ async def _transfer(ctx: ShellContext, options: Options, transfer: Transfer) -> 
         location = head.get("Location")
         if not (options.on("location") and 300 <= head.status < 400 and location):
             return
+        if transfer.redirects >= options.max_redirs:
+            raise CurlError(47, f"Maximum ({options.max_redirs:.0f}) redirects followed")
         transfer.redirects += 1
-        if transfer.redirects > MAX_REDIRECTS:
-            raise CurlError(47, f"Maximum ({MAX_REDIRECTS}) redirects followed")
+        transfer.redirect_s = _elapsed(ctx, transfer)
         base = url_text if "://" in url_text else f"http://{url_text}"
         try:
             url_text = transfer.url = urljoin(base, location)
@@ -166,7 +225,14 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
         raise CurlError(3, "URL using bad/illegal format or missing URL") from None
     if url.scheme not in ("http", "https"):
         raise CurlError(1, f'Protocol "{url.scheme}" not supported or disabled in libcurl')
-    address = await _address(ctx, options, url)
+    # --connect-timeout includes the lookup.
+    limit_s = options.connect_timeout
+    deadline = asyncio.get_running_loop().time() + limit_s if limit_s else None
+    transfer.is_resolving = True
+    async with asyncio.timeout_at(deadline):
+        address = await _address(ctx, options, url)
+    transfer.is_resolving = False
+    transfer.lookup_s = _elapsed(ctx, transfer)
 
     def log(line: str) -> None:
         if options.on("verbose"):
@@ -176,13 +242,13 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
         ctx.network,
         address,
         url.port,
-        source=options.interface,
-        tls=_tls(ctx, options) if url.scheme == "https" else None,
+        source=_source(ctx, options.interface),
+        tls=_tls(ctx, options, transfer) if url.scheme == "https" else None,
         server_name=url.host if url.scheme == "https" else "",
     )
     async with exchange:
         log(f"*   Trying {address}:{url.port}...")
-        await _connect(ctx, options, exchange, transfer, url, address)
+        await _connect(ctx, options, exchange, transfer, url, address, deadline)
         log(f"* Connected to {url.host} ({address}) port {url.port} (#0)")
         body = await _body(ctx, options)
         target = url.target
@@ -192,22 +258,30 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
         if options.upload and target.endswith("/"):
             target += posixpath.basename(options.upload)
         method, headers = _request(ctx, options, url, body)
+        transfer.method = method
+        transfer.pretransfer_s = _elapsed(ctx, transfer)
         try:
             lines = await exchange.send(
-                method, target, headers, body.data, version="1.0" if options.on("http10") else "1.1"
+                method,
+                target,
+                headers,
+                body.data,
+                version="1.0" if options.on("http1.0") else "1.1",
             )
             transfer.sent = len(body.data)
-            transfer.pretransfer_s = ctx.clock.monotonic() - transfer.started
+            transfer.request_size += sum(len(line) + 2 for line in lines) + 2 + len(body.data)
             for line in [*lines, ""]:
                 log(f"> {line}")
             head = await exchange.head()
-            transfer.first_byte_s = ctx.clock.monotonic() - transfer.started
+            transfer.first_byte_s = _elapsed(ctx, transfer)
             _note(transfer, head)
             for line in [*head.lines, ""]:
                 log(f"< {line}")
             await _receive(ctx, options, exchange, transfer, method, head)
         except EmptyReplyError:
             raise CurlError(52, "Empty reply from server") from None
+        except zlib.error:
+            raise CurlError(61, "Unrecognized or bad HTTP Content or Transfer-Encoding") from None
         except BadReplyError:
             raise CurlError(1, "Received HTTP/0.9 when not allowed") from None
         except ShortBodyError as error:
@@ -225,7 +299,7 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
 async def _address(ctx: ShellContext, options: Options, url: Url) -> str:
     for entry in options.resolve:
         host, port, address = [*entry.split(":", 2), "", ""][:3]
-        if host == url.host and port == str(url.port):
+        if host in (url.host, "*") and port == str(url.port):
             return address
     try:
         return await resolve(ctx, url.host)
@@ -233,8 +307,19 @@ async def _address(ctx: ShellContext, options: Options, url: Url) -> str:
         raise CurlError(6, f"Could not resolve host: {url.host}") from None
 
 
-def _tls(ctx: ShellContext, options: Options) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+def _source(ctx: ShellContext, interface: str) -> str:
+    """Return the address for --interface, which names an address or a device."""
+    if not interface:
+        return ""
+    return next((format_ip(each.ip) for each in ctx.ns.addrs() if each.dev == interface), interface)
+
+
+def _tls(ctx: ShellContext, options: Options, transfer: Transfer) -> ssl.SSLContext:
+    def connected() -> None:
+        transfer.connect_s = _elapsed(ctx, transfer)
+
+    context = _TimedContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.on_handshake = connected
     if options.on("insecure"):
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -257,19 +342,22 @@ async def _connect(
     transfer: Transfer,
     url: Url,
     address: str,
+    deadline: float | None,
 ) -> None:
     began = ctx.clock.monotonic()
 
-    def failed(code: int, reason: str) -> CurlError:
+    def failed(code: int, reason: str, *, is_refused: bool = False) -> CurlError:
         took = round((ctx.clock.monotonic() - began) * 1000)
         if options.on("verbose"):
             ctx.err("* Closing connection 0\n")
         return CurlError(
-            code, f"Failed to connect to {url.host} port {url.port} after {took} ms: {reason}"
+            code,
+            f"Failed to connect to {url.host} port {url.port} after {took} ms: {reason}",
+            is_refused=is_refused,
         )
 
     try:
-        async with asyncio.timeout(options.connect_timeout or None) as limit:
+        async with asyncio.timeout_at(deadline) as limit:
             await exchange.connect()
     except ssl.SSLCertVerificationError as error:
         raise CurlError(60, f"SSL certificate problem: {error.verify_message}") from None
@@ -281,8 +369,14 @@ async def _connect(
         if options.on("verbose"):
             ctx.err(f"* connect to {address} port {url.port} failed: {os_error_text(error)}\n")
         code = 28 if error.errno == errno.ETIMEDOUT else 7
-        raise failed(code, "Couldn't connect to server") from None
-    transfer.connect_s = ctx.clock.monotonic() - transfer.started
+        raise failed(
+            code, "Couldn't connect to server", is_refused=error.errno == errno.ECONNREFUSED
+        ) from None
+    if url.scheme == "https":
+        transfer.handshake_s = _elapsed(ctx, transfer)
+    else:
+        transfer.connect_s = _elapsed(ctx, transfer)
+    transfer.connects += 1
     transfer.remote_ip, transfer.remote_port = address, url.port
     transfer.local = exchange.local
 
@@ -318,6 +412,7 @@ def _request(
         ("Range", f"bytes={options.range}" if options.range else ""),
         ("User-Agent", options.agent or user_agent(ctx)),
         ("Accept", JSON if body.type == JSON else "*/*"),
+        ("Accept-Encoding", "deflate, gzip" if options.on("compressed") else ""),
         ("Referer", options.referer),
         ("Cookie", options.cookie),
     ]
@@ -334,6 +429,9 @@ def _request(
 
 def _note(transfer: Transfer, head: Head) -> None:
     transfer.status = head.status
+    transfer.version = head.version
+    transfer.location = head.get("Location") if 300 <= head.status < 400 else ""
+    transfer.retry_after_s = whole_number(head.get("Retry-After")) or 0
     transfer.content_type = head.get("Content-Type")
     transfer.header_size += sum(len(line) + 2 for line in head.lines) + 2
 
@@ -346,22 +444,28 @@ async def _receive(
     method: str,
     head: Head,
 ) -> None:
+    text = "\r\n".join([*head.lines, "", ""]).encode("latin-1", "replace")
+    if options.dump_header:
+        await _put(ctx, "" if options.dump_header == "-" else ctx.path(options.dump_header), text)
     if options.on("fail") and head.status >= 400:
         raise CurlError(22, f"The requested URL returned error: {head.status}")
     redirecting = options.on("location") and 300 <= head.status < 400 and head.get("Location")
-    output = options.output
-    if options.on("remote_name"):
-        output = transfer.url.rpartition("/")[2]
+    output = transfer.output
     path = ctx.path(output) if output and output != "-" else ""
     if path:
         _save(ctx, path, b"", append=False)
     if options.on("include") or options.on("head"):
-        text = "\r\n".join([*head.lines, "", ""])
-        await _put(ctx, path, text.encode("latin-1", "replace"))
+        await _put(ctx, path, text)
+    is_packed = options.on("compressed") and head.get("Content-Encoding") in ("gzip", "deflate")
+    # Detects both formats.
+    unpacker = zlib.decompressobj(zlib.MAX_WBITS + 32) if is_packed else None
     async for data in exchange.body(method, head):
         transfer.size += len(data)
-        if not redirecting:
-            await _put(ctx, path, data)
+        while data and not redirecting:
+            await _put(ctx, path, unpacker.decompress(data, CHUNK_BYTES) if unpacker else data)
+            data = unpacker.unconsumed_tail if unpacker else b""
+    if unpacker is not None and not redirecting:
+        await _put(ctx, path, unpacker.flush())
 
 
 async def _put(ctx: ShellContext, path: str, data: bytes) -> None:
@@ -379,37 +483,6 @@ def _save(ctx: ShellContext, path: str, data: bytes, *, append: bool) -> None:
         if not append:
             ctx.err(f"Warning: Failed to open the file {path}: {os_error_text(error)}\n")
         raise CurlError(23, "Failure writing output to destination") from None
-
-
-def render_write_out(template: str, transfer: Transfer, status: int) -> str:
-    """Expand ``-w``: variables, ``\\n``, ``\\t``, ``\\r``."""
-    values = {
-        "http_code": f"{transfer.status:03d}",
-        "response_code": f"{transfer.status:03d}",
-        "url_effective": transfer.url,
-        "remote_ip": transfer.remote_ip,
-        "remote_port": str(transfer.remote_port),
-        "local_ip": str(transfer.local[0]),
-        "local_port": str(transfer.local[1]),
-        "size_download": str(transfer.size),
-        "size_upload": str(transfer.sent),
-        "speed_download": str(int(transfer.size / (transfer.total_s or 1))),
-        "size_header": str(transfer.header_size),
-        "time_connect": f"{transfer.connect_s:.6f}",
-        "time_namelookup": f"{0:.6f}",
-        "time_pretransfer": f"{transfer.pretransfer_s:.6f}",
-        "time_starttransfer": f"{transfer.first_byte_s:.6f}",
-        "time_total": f"{transfer.total_s:.6f}",
-        "num_redirects": str(transfer.redirects),
-        "num_connects": str(int(transfer.connect_s > 0)),
-        "content_type": transfer.content_type,
-        "exitcode": str(status),
-        "http_version": "1.1",
-    }
-    text = template.replace("\\n", "\n").replace("\\t", "\t").replace("\\r", "\r")
-    for name, value in values.items():
-        text = text.replace(f"%{{{name}}}", value)
-    return text.replace("%%", "%")
 
 
 COMMAND: Final = Command(curl, usage=USAGE, interruptible=True)

@@ -2,41 +2,45 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
+from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import parse_seconds
+from podwire.emulator.userland.shell.options import (
+    MissingValueError,
+    OptionError,
+    Syntax,
+    UnknownOptionError,
+)
 
-_VALUED = {
-    "-o": "output", "--output": "output", "-w": "write_out", "--write-out": "write_out",
-    "-m": "max_time", "--max-time": "max_time", "--connect-timeout": "connect_timeout",
-    "-H": "header", "--header": "header", "-X": "method", "--request": "method",
-    "-d": "data", "--data": "data", "--data-raw": "data", "--data-binary": "data",
-    "--data-ascii": "data", "--data-urlencode": "data", "--json": "data", "-F": "form",
-    "--form": "form", "-T": "upload", "--upload-file": "upload", "-u": "user", "--user": "user",
-    "-b": "cookie", "--cookie": "cookie", "-r": "range", "--range": "range",
-    "-A": "agent", "--user-agent": "agent", "--retry": "ignored", "--retry-delay": "ignored",
-    "--resolve": "resolve", "--interface": "interface", "--max-redirs": "ignored",
-    "--cacert": "cacert", "-e": "referer", "--referer": "referer", "--url": "url",
+# -4, -N, -q, --http1.1 and --no-progress-meter select what this curl always does.
+_SYNTAX: Final = Syntax(
+    "output|o= write-out|w= max-time|m= connect-timeout= header|H= request|X= data|d= data-raw= "
+    "data-binary= data-ascii= data-urlencode= json= form|F= upload-file|T= user|u= cookie|b= "
+    "range|r= user-agent|A= retry= retry-delay= retry-max-time= retry-connrefused retry-all-errors "
+    "resolve= interface= max-redirs= cacert= referer|e= url= dump-header|D= silent|s show-error|S "
+    "verbose|v head|I include|i location|L fail|f insecure|k ipv4|4 get|G no-buffer|N http1.0|0 "
+    "http1.1 remote-name|O globoff|g disable|q compressed no-progress-meter help|h version|V",
+    missing="# 1 2 3 6 : a B C c E J j K l M n P p Q R t U x Y y Z z anyauth basic capath cert "
+    "ciphers config connect-to continue-at cookie-jar create-dirs digest dns-servers doh-url "
+    "fail-early fail-with-body http2 http2-prior-knowledge http3 ipv6 keepalive-time key "
+    "limit-rate local-port location-trusted manual netrc next no-keepalive noproxy ntlm "
+    "oauth2-bearer output-dir parallel path-as-is progress-bar proto proxy raw socks5 "
+    "socks5-hostname speed-limit speed-time stderr tcp-nodelay tls-max tlsv1.2 tlsv1.3 trace "
+    "trace-ascii trace-time unix-socket",
+)
+# The fields of Options that take an option's last value.
+_FIELDS: Final = {
+    "write-out": "write_out", "request": "method", "user-agent": "agent", "referer": "referer",
+    "interface": "interface", "cacert": "cacert", "upload-file": "upload", "user": "user",
+    "cookie": "cookie", "range": "range", "dump-header": "dump_header",
 }  # fmt: skip
-_FLAGS = {
-    "-s": "silent", "--silent": "silent", "-S": "show_error", "--show-error": "show_error",
-    "-v": "verbose", "--verbose": "verbose", "-I": "head", "--head": "head",
-    "-i": "include", "--include": "include", "-L": "location", "--location": "location",
-    "-f": "fail", "--fail": "fail", "-k": "insecure", "--insecure": "insecure",
-    "-4": "ipv4", "--ipv4": "ipv4", "-G": "get", "--get": "get", "-N": "no_buffer",
-    "--no-buffer": "no_buffer", "-0": "http10", "--http1.0": "http10", "-O": "remote_name",
-    "-g": "globoff", "--globoff": "globoff", "-q": "no_config", "--disable": "no_config",
-    "--compressed": "compressed", "--no-progress-meter": "silent_meter",
-}  # fmt: skip
-# Options of curl that the emulated one lacks.
-_NOT_EMULATED = frozenset(
-    ("-C", "-E", "-K", "-P", "-U", "-Z", "-a", "-c", "-n", "-t", "-x", "-z", "--anyauth", "--cert",
-     "--config", "--continue-at", "--cookie-jar", "--digest", "--doh-url", "--http2",
-     "--http2-prior-knowledge", "--key", "--limit-rate", "--netrc", "--next", "--ntlm",
-     "--parallel", "--proxy", "--socks5", "--socks5-hostname", "--trace", "--trace-ascii",
-     "--unix-socket")
+_NUMBERS: Final = (
+    "max-time", "connect-timeout", "retry", "retry-delay", "retry-max-time", "max-redirs",
 )  # fmt: skip
+_GLOB: Final = re.compile(r"\[\w+-\w+(:\d+)?\]|\{[^{}]*,[^{}]*\}")
 HELP_HINT = "curl: try 'curl --help' or 'curl --manual' for more information\n"
 
 
@@ -50,8 +54,10 @@ class Options:
     data: list[tuple[str, str]] = field(default_factory=list)
     form: list[str] = field(default_factory=list)
     resolve: list[str] = field(default_factory=list)
-    flags: dict[str, bool] = field(default_factory=dict)
-    output: str = ""
+    flags: set[str] = field(default_factory=set)
+    # The file for each URL in turn; None means the name in the URL (-O).
+    outputs: list[str | None] = field(default_factory=list)
+    dump_header: str = ""
     write_out: str = ""
     method: str = ""
     agent: str = ""
@@ -64,78 +70,50 @@ class Options:
     range: str = ""
     max_time: float = 0.0
     connect_timeout: float = 0.0
+    retry: float = 0
+    retry_delay: float = 0.0
+    retry_max_time: float = 0.0
+    max_redirs: float = 50
 
     def on(self, name: str) -> bool:
         """True if the flag was given."""
-        return self.flags.get(name, False)
+        return name in self.flags
 
 
 def parse_options(argv: list[str]) -> Options:
     """Parse the command line; raises UsageError with curl's message."""
-    options = Options()
-    words = list(argv[1:])
-    while words:
-        word = words.pop(0)
-        if not word.startswith("-") or word == "-":
-            options.urls.append(word)
-        elif word.startswith("--"):
-            name, equals, value = word.partition("=")
-            if equals and name in _VALUED:
-                words.insert(0, value)
-                word = name
-            _long(options, word, words)
-        else:
-            _short(options, word, words)
+    try:
+        args = _SYNTAX.parse(argv)
+    except UnknownOptionError as error:
+        problem = "requires parameter" if isinstance(error, MissingValueError) else "is unknown"
+        raise UsageError(f"curl: option {error.word}: {problem}\n{HELP_HINT}") from None
+    except OptionError as error:
+        text = re.sub(r"^(\S+) is not", r"option \1: is not", str(error))
+        raise UsageError(f"curl: {text}\n") from None
+    options = Options(
+        urls=[*args.values("url"), *args.operands],
+        headers=args.values("header"),
+        form=args.values("form"),
+        resolve=args.values("resolve"),
+        flags=args.flags,
+    )
+    for name, value in args.options:
+        if name in _FIELDS:
+            setattr(options, _FIELDS[name], value)
+        elif name in _NUMBERS:
+            number = float("inf") if (name, value) == ("max-redirs", "-1") else parse_seconds(value)
+            if number is None:
+                flag = "-m" if name == "max-time" and "--max-time" not in argv else f"--{name}"
+                raise UsageError(
+                    f"curl: option {flag}: expected a proper numerical parameter\n{HELP_HINT}"
+                )
+            setattr(options, name.replace("-", "_"), number)
+        elif name.startswith(("data", "json")):
+            options.data.append((f"--{name}", value))
+        elif name in ("output", "remote-name"):
+            options.outputs.append(value if name == "output" else None)
+    if options.cookie and "=" not in options.cookie:
+        raise UsageError("curl: reading cookies from a file is not emulated\n")
+    if not options.on("globoff") and any(map(_GLOB.search, options.urls)):
+        raise UsageError("curl: URL globbing is not emulated; -g sends the URL as it is\n")
     return options
-
-
-def _long(options: Options, word: str, words: list[str]) -> None:
-    if word in _FLAGS:
-        options.flags[_FLAGS[word]] = True
-    elif word in _VALUED:
-        _value(options, word, words)
-    else:
-        raise _unknown(word, word)
-
-
-def _unknown(flag: str, word: str) -> UsageError:
-    if flag in _NOT_EMULATED:
-        return UsageError(f"curl: option {flag}: is not emulated\n")
-    return UsageError(f"curl: option {word}: is unknown\n{HELP_HINT}")
-
-
-def _short(options: Options, word: str, words: list[str]) -> None:
-    for index, letter in enumerate(word[1:], 1):
-        flag = f"-{letter}"
-        if flag in _FLAGS:
-            options.flags[_FLAGS[flag]] = True
-        elif flag in _VALUED:
-            if word[index + 1 :]:
-                words.insert(0, word[index + 1 :])
-            _value(options, flag, words)
-            return
-        else:
-            raise _unknown(flag, word)
-
-
-def _value(options: Options, flag: str, words: list[str]) -> None:
-    if not words:
-        raise UsageError(f"curl: option {flag}: requires parameter\n{HELP_HINT}")
-    value, name = words.pop(0), _VALUED[flag]
-    if name in ("max_time", "connect_timeout"):
-        seconds = parse_seconds(value)
-        if seconds is None:
-            raise UsageError(
-                f"curl: option {flag}: expected a proper numerical parameter\n{HELP_HINT}"
-            )
-        setattr(options, name, seconds)
-    elif name == "header":
-        options.headers.append(value)
-    elif name == "data":
-        options.data.append((flag, value))
-    elif name in ("form", "resolve"):
-        getattr(options, name).append(value)
-    elif name == "url":
-        options.urls.append(value)
-    elif name != "ignored":
-        setattr(options, name, value)

@@ -3,169 +3,320 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from dataclasses import dataclass, replace
 from typing import Final
 
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.aio.stack_transport import MAX_PORT
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
     Command,
     ShellContext,
     os_error_text,
-    parse_seconds,
     whole_number,
 )
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
+from podwire.emulator.userland.shell.run import run_command
 
 # Received datagrams that are not printed yet; more are lost, as with a full receive buffer on Linux
 # (212992 bytes).
 MAX_DATAGRAMS: Final = 256
+# Connections that wait while ``nc -lk`` serves another one.
+MAX_WAITING: Final = 128
+# How long a UDP scan waits for an ICMP error without -w.
+_SCAN_S: Final = 3.0
+# There is only IPv4 (-4), and the end of the input always shuts down the sending side (-N).
+_SYNTAX: Final = Syntax(
+    "4 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= u|udp v|verbose w|wait= z",
+    missing="6 b C c D e F f h I i M m O o P r S T t U V W X x Z exec sh-exec ssl send-only",
+)
+
+
+@dataclass(slots=True)
+class _Options:
+    """The command line; ``program`` is the command after busybox's -e."""
+
+    flags: set[str]
+    source: str
+    source_port: int
+    wait_s: float | None
+    quit_s: float | None
+    program: list[str]
 
 
 async def nc(ctx: ShellContext, argv: list[str]) -> int:
     """Connect or, with -l, wait for a connection."""
-    flags: set[str] = set()
-    operands: list[str] = []
-    wait_s: float | None = None
-    port_given = ""
-    words = list(argv[1:])
-    while words:
-        word = words.pop(0)
-        if word in ("-w", "-p", "-q", "-s", "-i") and words:
-            value = words.pop(0)
-            if word == "-w":
-                wait_s = parse_seconds(value)
-            elif word == "-p":
-                port_given = value
-        elif word.startswith("-w") and (seconds := parse_seconds(word[2:])) is not None:
-            wait_s = seconds
-        elif word.startswith("-"):
-            flags |= set(word[1:])
-        else:
-            operands.append(word)
-    if "l" in flags:
-        return await _listen(ctx, port_given or (operands[-1] if operands else ""))
-    port = whole_number(operands[1]) if len(operands) == 2 else None
-    if port is None:
+    end = argv.index("-e") if "-e" in argv[:-1] and ctx.style == "busybox" else len(argv)
+    args = _SYNTAX.parse(argv[:end])
+    options = _Options(
+        args.flags,
+        args.value("s", ""),
+        _port(ctx, args.value("p", "0")),
+        args.seconds("w", 0) or None,
+        None if args.value("q", "-1") == "-1" else args.seconds("q", 0),
+        argv[end + 1 :],
+    )
+    if len(args.values("l")) > 1:
+        options.flags.add("k")
+    if options.program and "u" in args:
+        raise not_emulated("-e with -u")
+    if "l" in args:
+        return await _serve(ctx, options, args.operands)
+    if "k" in args:
+        raise OptionError("must use -l with -k")
+    if len(args.operands) < 2 or not args.operands[1][:1].isdigit():
         ctx.err(COMMAND.usage)
         return 1
-    if port > MAX_PORT:
-        busybox = ctx.style == "busybox"
-        text = f"bad port '{operands[1]}'" if busybox else f"port number too large: {operands[1]}"
-        ctx.err(f"nc: {text}\n")
-        return 1
-    return await _dial(ctx, operands[0], port, flags, wait_s)
+    host, *ranges = args.operands
+    ports: list[int] = []
+    for text in ranges:
+        first, dash, last = text.partition("-")
+        ports += range(_port(ctx, first), _port(ctx, last if dash else first) + 1)
+    address = await _address(ctx, options, host, ranges[0])
+    dial = _dial_udp if "u" in args else _dial
+    return min([await dial(ctx, options, host, address, port) for port in ports], default=1)
 
 
-async def _dial(
-    ctx: ShellContext, host: str, port: int, flags: set[str], wait_s: float | None
-) -> int:
-    busybox = ctx.style == "busybox"
+def _port(ctx: ShellContext, text: str) -> int:
+    port = whole_number(text)
+    if port is not None and port <= MAX_PORT:
+        return port
+    if ctx.style == "busybox":
+        raise OptionError(f"bad port '{text}'")
+    raise OptionError(f"port number {'invalid' if port is None else 'too large'}: {text}")
+
+
+async def _address(ctx: ShellContext, options: _Options, host: str, port: str) -> str:
     try:
-        address = await resolve(ctx, host)
-    except ResolveError:
-        if busybox:
-            ctx.err(f"nc: bad address '{host}'\n")
-        else:
-            ctx.err(f'nc: getaddrinfo for host "{host}" port {port}: Name or service not known\n')
-        return 1
-    if "u" in flags:
-        return await _datagrams(ctx, address, port, wait_s)
+        if "n" in options.flags:
+            parse_ip(host)
+        return await resolve(ctx, host)
+    except (ResolveError, UsageError):
+        if ctx.style == "busybox":
+            raise UsageError(f"bad address '{host}'") from None
+        text = f'getaddrinfo for host "{host}" port {port}: Name or service not known'
+        raise UsageError(text) from None
+
+
+def _local(options: _Options) -> tuple[str, int] | None:
+    is_bound = options.source or options.source_port
+    return (options.source or "0.0.0.0", options.source_port) if is_bound else None
+
+
+def _log_open(ctx: ShellContext, options: _Options, host: str, address: str, port: int) -> None:
+    if "v" not in options.flags:
+        return
+    if ctx.style == "busybox":
+        ctx.err(f"{host} ({address}:{port}) open\n")
+    else:
+        protocol = "udp" if "u" in options.flags else "tcp"
+        ctx.err(f"Connection to {host} {port} port [{protocol}/*] succeeded!\n")
+
+
+async def _dial(ctx: ShellContext, options: _Options, host: str, address: str, port: int) -> int:
+    flags = options.flags
     try:
-        async with asyncio.timeout(wait_s):
-            reader, writer = await ctx.network.open_connection(address, port)
+        async with asyncio.timeout(options.wait_s):
+            reader, writer = await ctx.network.open_connection(
+                address, port, local_addr=_local(options)
+            )
     except OSError as error:
         text = "Connection timed out" if isinstance(error, TimeoutError) else os_error_text(error)
-        if busybox:
-            shown = "" if "z" in flags and "v" not in flags else f" ({address})"
-            ctx.err(f"nc: {address}{shown}:{port}: {text}\n") if "v" in flags else ctx.err(
-                f"nc: can't connect to remote host ({address}): {text}\n"
-            )
+        if ctx.style == "busybox" and "v" in flags:
+            ctx.err(f"nc: {address} ({address}):{port}: {text}\n")
+        elif ctx.style == "busybox":
+            ctx.err(f"nc: can't connect to remote host ({address}): {text}\n")
         elif "v" in flags or "z" not in flags:
             ctx.err(f"nc: connect to {host} port {port} (tcp) failed: {text}\n")
         return 1
-    if "v" in flags:
-        if busybox:
-            ctx.err(f"{host} ({address}:{port}) open\n")
-        else:
-            ctx.err(f"Connection to {host} {port} port [tcp/*] succeeded!\n")
+    _log_open(ctx, options, host, address, port)
     if "z" in flags:
         writer.close()
         return 0
-    await relay(ctx, reader, writer, wait_s)
-    return 0
+    return await _converse(ctx, options, reader, writer)
+
+
+async def _converse(
+    ctx: ShellContext, options: _Options, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> int:
+    if not options.program:
+        stdin = replace(ctx, stdin=None) if "d" in options.flags else ctx
+        await relay(stdin, reader, writer, options.wait_s, options.quit_s)
+        return 0
+    try:
+        return await run_command(ctx.redirected(stdin=reader, stdout=writer), options.program)
+    finally:
+        writer.close()
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    """The datagrams received by nc's UDP socket; None represents an ICMP error."""
+    """The datagrams received by nc's UDP socket, with their senders; None is an ICMP error."""
 
     def __init__(self) -> None:
-        self.arrived: asyncio.Queue[bytes | None] = asyncio.Queue(MAX_DATAGRAMS)
+        self.arrived: asyncio.Queue[tuple[bytes, tuple[str, int]] | None]
+        self.arrived = asyncio.Queue(MAX_DATAGRAMS)
 
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         if not self.arrived.full():
-            self.arrived.put_nowait(data)
+            self.arrived.put_nowait((data, addr))
 
     def error_received(self, exc: Exception) -> None:
         if not self.arrived.full():
             self.arrived.put_nowait(None)
 
 
-async def _datagrams(ctx: ShellContext, address: str, port: int, wait_s: float | None) -> int:
-    """Send each chunk of stdin as a datagram; end after ``wait_s`` of silence or an ICMP error."""
+async def _dial_udp(
+    ctx: ShellContext, options: _Options, host: str, address: str, port: int
+) -> int:
     try:
         transport, protocol = await ctx.network.create_datagram_endpoint(
-            _Datagrams, remote_addr=(address, port)
+            _Datagrams, _local(options), (address, port)
         )
     except OSError as error:
-        ctx.err(f"nc: {os_error_text(error)}\n")
-        return 1
+        raise UsageError(os_error_text(error)) from None
+    with contextlib.closing(transport):
+        if "z" not in options.flags:
+            return await _relay_datagrams(ctx, options, transport, protocol, (address, port))
+        # A port counts as open unless an ICMP error arrives.
+        transport.sendto(b"X")
+        with contextlib.suppress(TimeoutError):
+            if await asyncio.wait_for(protocol.arrived.get(), options.wait_s or _SCAN_S) is None:
+                return 1
+        _log_open(ctx, options, host, address, port)
+        return 0
+
+
+async def _relay_datagrams(
+    ctx: ShellContext,
+    options: _Options,
+    transport: asyncio.DatagramTransport,
+    protocol: _Datagrams,
+    peer: tuple[str, int],
+) -> int:
+    """Send each chunk of stdin as a datagram; end after -w seconds of silence or an ICMP error."""
 
     async def send() -> None:
-        while ctx.stdin is not None and (data := await ctx.stdin.read(READ_BYTES)):
-            transport.sendto(data)
+        while "d" not in options.flags and (data := await _read(ctx)):
+            transport.sendto(data, peer if "l" in options.flags else None)
+        await _quit_after(options.quit_s)
 
     code = 0
     try:
         async with asyncio.TaskGroup() as group:
             sender = group.create_task(send(), name="nc.send")
-            while (data := await asyncio.wait_for(protocol.arrived.get(), wait_s)) is not None:
-                ctx.stdout.write(data)
-                await ctx.stdout.drain()
+            while datagram := await asyncio.wait_for(protocol.arrived.get(), options.wait_s):
+                if "l" not in options.flags or "k" in options.flags or datagram[1] == peer:
+                    ctx.stdout.write(datagram[0])
+                    await ctx.stdout.drain()
             sender.cancel()
             code = 1
     except* TimeoutError:
-        # The timeout of -w.
+        # The timeout of -w or -q.
         pass
-    finally:
-        transport.close()
     return code
 
 
-async def _listen(ctx: ShellContext, text: str) -> int:
-    port = whole_number(text)
-    if port is None:
+async def _read(ctx: ShellContext) -> bytes:
+    return b"" if ctx.stdin is None else await ctx.stdin.read(READ_BYTES)
+
+
+async def _quit_after(seconds: float | None) -> None:
+    """Raise TimeoutError after the time of -q, if there is one."""
+    if seconds is not None:
+        await asyncio.sleep(seconds)
+        raise TimeoutError
+
+
+async def _serve(ctx: ShellContext, options: _Options, operands: list[str]) -> int:
+    """Listen at ``[HOST] PORT``, or at the address of -s and the port of -p."""
+    words = [*operands, str(options.source_port)] if options.source_port else operands
+    if not 1 <= len(words) <= 2 or whole_number(words[-1]) is None:
         ctx.err("usage: nc -l [-p] port\n")
         return 1
-    arrived: asyncio.Future[tuple[asyncio.StreamReader, asyncio.StreamWriter]]
-    arrived = asyncio.get_running_loop().create_future()
+    if "z" in options.flags:
+        raise OptionError("cannot use -z and -l")
+    port = _port(ctx, words[-1])
+    host = words[0] if len(words) == 2 else options.source or "0.0.0.0"
+    local = await _address(ctx, options, host, words[-1]), port
+    try:
+        return await (_listen_udp if "u" in options.flags else _listen)(ctx, options, local)
+    except BrokenPipeError:
+        raise
+    except TimeoutError:
+        raise UsageError("timeout") from None
+    except OSError as error:
+        raise UsageError(os_error_text(error)) from None
+
+
+def _log_listening(ctx: ShellContext, options: _Options, local: tuple[str, int]) -> None:
+    if "v" in options.flags and ctx.style == "busybox":
+        ctx.err(f"listening on {local[0]}:{local[1]} ...\n")
+    elif "v" in options.flags:
+        ctx.err(f"{'Bound' if 'u' in options.flags else 'Listening'} on {local[0]} {local[1]}\n")
+
+
+def _log_peer(
+    ctx: ShellContext, options: _Options, local: tuple[str, int], peer: tuple[str, int]
+) -> None:
+    if "v" in options.flags and ctx.style == "busybox":
+        remote = f"{peer[0]}:{peer[1]}"
+        ctx.err(f"connect to {local[0]}:{local[1]} from {remote} ({remote})\n")
+    elif "v" in options.flags:
+        ctx.err(f"Connection received on {peer[0]} {peer[1]}\n")
+
+
+def _accept_timeout(ctx: ShellContext, options: _Options) -> float | None:
+    """Return the limit of the wait for a client; only busybox applies -w to it."""
+    return options.wait_s if ctx.style == "busybox" else None
+
+
+async def _listen_udp(ctx: ShellContext, options: _Options, local: tuple[str, int]) -> int:
+    """Exchange datagrams with the first sender; with -k, also print those of other senders."""
+    transport, protocol = await ctx.network.create_datagram_endpoint(_Datagrams, local)
+    with contextlib.closing(transport):
+        _log_listening(ctx, options, transport.get_extra_info("sockname"))
+        first = await asyncio.wait_for(protocol.arrived.get(), _accept_timeout(ctx, options))
+        if first is None:
+            return 1
+        data, peer = first
+        _log_peer(ctx, options, local, peer)
+        ctx.stdout.write(data)
+        await ctx.stdout.drain()
+        if "k" in options.flags:
+            options.wait_s = None
+        return await _relay_datagrams(ctx, options, transport, protocol, peer)
+
+
+async def _listen(ctx: ShellContext, options: _Options, local: tuple[str, int]) -> int:
+    """Serve one connection or, with -k, one after the other."""
+    waiting: asyncio.Queue[tuple[asyncio.StreamReader, asyncio.StreamWriter]]
+    waiting = asyncio.Queue(MAX_WAITING)
 
     def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if arrived.done():
+        if waiting.full():
             writer.close()
         else:
-            arrived.set_result((reader, writer))
+            waiting.put_nowait((reader, writer))
 
+    server = await ctx.network.start_server(connected, *local)
     try:
-        server = await ctx.network.start_server(connected, "0.0.0.0", port)
-    except OSError as error:
-        ctx.err(f"nc: {os_error_text(error)}\n")
-        return 1
-    try:
-        reader, writer = await arrived
+        _log_listening(ctx, options, local)
+        while True:
+            reader, writer = await asyncio.wait_for(waiting.get(), _accept_timeout(ctx, options))
+            _log_peer(
+                ctx, options, writer.get_extra_info("sockname"), writer.get_extra_info("peername")
+            )
+            if "k" not in options.flags:
+                break
+            await _converse(ctx, options, reader, writer)
     finally:
         server.close()
-    await relay(ctx, reader, writer, None)
-    return 0
+        while not waiting.empty():
+            waiting.get_nowait()[1].close()
+    return await _converse(ctx, options, reader, writer)
 
 
 async def relay(
@@ -173,17 +324,20 @@ async def relay(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     wait_s: float | None,
+    quit_s: float | None = None,
 ) -> None:
-    """Pass on data in both directions, until the peer closes or is silent for ``wait_s``."""
+    """Pass on data in both directions, until the peer closes or is silent for ``wait_s``.
+
+    ``quit_s`` limits the time after the end of the input.
+    """
 
     async def send() -> None:
-        if ctx.stdin is None:
-            return
-        while data := await ctx.stdin.read(READ_BYTES):
+        while data := await _read(ctx):
             writer.write(data)
             await writer.drain()
-        if writer.can_write_eof():
+        if ctx.stdin is not None and writer.can_write_eof():
             writer.write_eof()
+        await _quit_after(quit_s)
 
     async def receive() -> None:
         while data := await asyncio.wait_for(reader.read(READ_BYTES), wait_s):
@@ -196,7 +350,7 @@ async def relay(
             await receive()
             sender.cancel()
     except* (ConnectionError, TimeoutError):
-        # nc exits if the peer resets the connection, or sends nothing for the time of -w.
+        # nc exits if the peer resets the connection, or after the time of -w or -q.
         pass
     finally:
         writer.close()

@@ -12,11 +12,14 @@ from podwire.emulator.userland.shell.context import (
     whole_number,
 )
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax("4", missing="6 8 a b c d E e K k L l n r S X x", most=2)
 
 
 async def telnet(ctx: ShellContext, argv: list[str]) -> int:
     """Connect, and pass on what is typed."""
-    words = [word for word in argv[1:] if not word.startswith("-")]
+    words = _SYNTAX.parse(argv).operands
     port = whole_number(words[1]) if len(words) > 1 else 23
     if not words or not port or port > 65535:
         ctx.err(f"{COMMAND.usage}\n")

@@ -12,6 +12,14 @@ from podwire.emulator.userland.shell.context import Command, ShellContext
 _UNITS = {"": 1, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
+def parse_interval(word: str) -> float | None:
+    """Return the seconds of ``5``, ``0.5m`` or ``infinity``, or None for any other word."""
+    if word in ("infinity", "inf"):
+        return float("inf")
+    match = re.fullmatch(r"(\d+(?:\.\d*)?|\.\d+)([smhd]?)", word)
+    return None if match is None else float(match[1]) * _UNITS[match[2]]
+
+
 async def sleep(ctx: ShellContext, argv: list[str]) -> int:
     """Wait; returns 130 if SIGINT comes first."""
     if len(argv) < 2:
@@ -19,11 +27,11 @@ async def sleep(ctx: ShellContext, argv: list[str]) -> int:
         return 1
     total = 0.0
     for word in argv[1:]:
-        match = re.fullmatch(r"(\d+(?:\.\d*)?|\.\d+)([smhd]?)", word)
-        if match is None and word not in ("infinity", "inf"):
+        seconds = parse_interval(word)
+        if seconds is None:
             ctx.err(f"sleep: invalid time interval ‘{word}’\n")
             return 1
-        total += float("inf") if match is None else float(match[1]) * _UNITS[match[2]]
+        total += seconds
     await ctx.stdout.drain()
     try:
         async with asyncio.timeout(None if total == float("inf") else total):
