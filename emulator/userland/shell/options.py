@@ -80,7 +80,8 @@ class Arguments:
 
     def value(self, name: str, default: str | None = None) -> str | None:
         """Return the last value of an option."""
-        return (self.values(name) or [default])[-1]
+        given = self.values(name)
+        return given[-1] if given else default
 
     def number(self, name: str, default: int, least: int = 0, most: int = 10**MAX_DIGITS) -> int:
         """Return the last value as an integer; raises OptionError if any value is out of range."""
@@ -107,6 +108,7 @@ class Syntax:
     ``missing`` lists the real tool's other options, which are rejected as not emulated.  ``least``
     and ``most`` limit the number of operands.  With ``in_order``, options end at the first operand,
     as for commands that run another one.  ``status`` is the exit status for a rejected line.
+    ``digits`` names the option that a word such as ``-5`` sets.
     """
 
     def __init__(
@@ -118,6 +120,7 @@ class Syntax:
         most: int | None = None,
         in_order: bool = False,
         status: int = 1,
+        digits: str = "",
     ) -> None:
         # Each name -> the first name (empty if the option is missing) and its kind of value.
         self._names = dict.fromkeys(("help", "version"), ("", ""))
@@ -127,6 +130,7 @@ class Syntax:
             text, equals, optional = option.partition("=")
             names = text.split("|")
             self._names.update(dict.fromkeys(names, (names[0], equals + optional)))
+        self._digits = digits
         self._least = least
         self._most = most
         self._in_order = in_order
@@ -142,6 +146,8 @@ class Syntax:
                 operands += words
             elif word.startswith("--"):
                 options.append(self._long(word, words))
+            elif self._digits and word.startswith("-") and word[1:].isdigit():
+                options.append((self._digits, word[1:]))
             elif word.startswith("-") and word != "-":
                 options += self._short(word, words)
             else:
