@@ -28,6 +28,7 @@ from podwire.emulator.net.aio.stack_transport import (
     endpoint_of,
     error_of,
 )
+from podwire.emulator.net.stack.sock.credentials import ROOT_CREDENTIALS, check_bind, check_ping
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.wire.icmpv4 import ECHO_REPLY
@@ -216,6 +217,7 @@ class StackNetwork(AsyncioNetwork):
         resolver: Resolver | None = None,
     ) -> None:
         self._table = ns.sockets
+        self.credentials = ROOT_CREDENTIALS
         self._loop = loop or asyncio.get_running_loop()
         self._pumps = Pumps(self._loop)
         self.hosts = {"localhost": ["127.0.0.1"], **(hosts or {})}
@@ -330,6 +332,7 @@ class StackNetwork(AsyncioNetwork):
         """
         local = await self._endpoint(host or "0.0.0.0", port)
         try:
+            check_bind(self._table.settings, self.credentials, local.port)
             listener = self._table.tcp_listen(local.ip, local.port, backlog)
         except OSError as error:
             text = f"error while attempting to bind on address {address_of(local)}: "
@@ -338,6 +341,7 @@ class StackNetwork(AsyncioNetwork):
 
     def listen(self, port: int, backlog: int) -> TcpListener:
         """Listen at a port of all addresses: connections wait until ``serve`` is called."""
+        check_bind(self._table.settings, self.credentials, port)
         return self._table.tcp_listen(0, port, backlog)
 
     def serve(
@@ -362,6 +366,7 @@ class StackNetwork(AsyncioNetwork):
             local = await self._endpoint(local_addr[0] or "0.0.0.0", local_addr[1])
         if remote_addr is not None:
             remote = await self._endpoint(*remote_addr)
+        check_bind(self._table.settings, self.credentials, local.port)
         sock = self._table.udp_bind(*local, remote, reuse_address=reuse_address)
         sock.owner = CURRENT_OWNER.get()
         protocol = factory()
@@ -373,6 +378,7 @@ class StackNetwork(AsyncioNetwork):
 
     def open_ping(self, source: str = "") -> StackPing:
         """Open an ICMP echo socket; a context manager."""
+        check_ping(self._table.settings, self.credentials)
         return StackPing(self._table.ping_open(parse_ip(source) if source else 0))
 
     async def ping(

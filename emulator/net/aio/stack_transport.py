@@ -1,6 +1,6 @@
 """asyncio transports over the emulated TCP and UDP sockets.
 
-The connection's send queue models a kernel's socket buffer: it holds SEND_BUFFER bytes, and the
+The connection's send queue models a kernel's socket buffer: it has the size of tcp_wmem, and the
 excess counts as the transport's write buffer.  If a protocol pauses reading, the receive window
 closes.
 """
@@ -29,11 +29,6 @@ if TYPE_CHECKING:
 
     Bytes = bytes | bytearray | memoryview
 
-# What one connection's send queue takes before the transport counts it as its write buffer; between
-# Linux's tcp_wmem default (16 KiB) and maximum (4 MiB), and the size of the receive window it
-# fills.
-SEND_BUFFER: Final = 512 * 1024
-MAX_SEND_BUFFER: Final = 4 * 1024 * 1024
 HIGH_WATER: Final = 64 * 1024  # asyncio's default for stock transports
 MAX_DATAGRAMS_PER_TURN: Final = 64  # one socket may not keep the loop busy
 _USAGE: Final = operator.attrgetter("usage")
@@ -118,6 +113,7 @@ class StackTransport(asyncio.Transport):
         self._loop = pumps.loop
         self._pumps = pumps
         self._connection = connection
+        self._send_buffer = connection.settings.send_buffer
         self._protocol = protocol
         self._server = server
         self._scheduled = True  # nothing comes before connection_made
@@ -209,7 +205,7 @@ class StackTransport(asyncio.Transport):
         if not data or self._closing or self._lost:
             return
         self._connection.send(data)
-        if self._connection.send_queue > SEND_BUFFER:
+        if self._connection.send_queue > self._send_buffer:
             self._maybe_pause()
 
     def writelines(self, list_of_data: Iterable[Bytes]) -> None:
@@ -223,12 +219,12 @@ class StackTransport(asyncio.Transport):
 
     def get_write_buffer_size(self) -> int:
         """Bytes written beyond what the socket's own send buffer takes."""
-        beyond = self._connection.send_queue - SEND_BUFFER
+        beyond = self._connection.send_queue - self._send_buffer
         if beyond <= 0:
             return 0
         # It grows with what may be on its way.
         sender = self._connection.snd
-        more = min(sender.cc.cwnd, sender.max_window, MAX_SEND_BUFFER) - SEND_BUFFER
+        more = min(sender.cc.cwnd, sender.max_window, sender.max_flight) - self._send_buffer
         return max(0, beyond - max(0, more))
 
     def get_write_buffer_limits(self) -> tuple[int, int]:
@@ -255,7 +251,7 @@ class StackTransport(asyncio.Transport):
 
     # -- ending --------------------------------------------------------------------------------
 
-    def keep_alive(self, idle_s: float, interval_s: float, count: int) -> None:
+    def keep_alive(self, idle_s: float = 0.0, interval_s: float = 0.0, count: int = 0) -> None:
         """See ``TcpConnection.keep_alive``; asyncio sets it on the socket itself."""
         self._connection.keep_alive(idle_s, interval_s, count, now=self._loop.time())
 

@@ -71,7 +71,7 @@ class NetNs:
         self.kernel = kernel
         self._last_route = _CachedRoute(0, -1, None, None)
         self.name = name
-        self.sysctl = Sysctl(kernel)
+        self.sysctl = Sysctl(self)
         # Only of reasons that occurred: most pods never drop anything.
         self.drops: dict[DropReason, Counter] = defaultdict(Counter)
         self.main = Fib()
@@ -238,10 +238,8 @@ class NetNs:
 
     def forwards(self, dev: str) -> bool:
         """True if packets that arrive by ``dev`` may be forwarded."""
-        return bool(
-            self.sysctl.get(IPV4.forwarding_sysctl)
-            or self.sysctl.get(f"net.ipv4.conf.{dev}.forwarding")
-        )
+        everywhere = self.sysctl.get(IPV4.forwarding_sysctl, 0)
+        return bool(self.sysctl.get(f"net.ipv4.conf.{dev}.forwarding", everywhere))
 
     def device_sysctl(self, name: str, dev: str) -> int:
         """net.ipv4.conf.{all,DEV}.NAME: the larger of the two."""
@@ -457,6 +455,16 @@ class NetNs:
             self.icmp.send_error(packet, drop.icmp, mtu=drop.mtu)
         elif drop.reset:
             self.icmp.send_reset(packet)
+        elif drop.reason is DropReason.MARTIAN:
+            self._log_martian(packet, drop)
+
+    def _log_martian(self, packet: Packet, drop: Drop) -> None:
+        """Write Linux's message, in which the destination comes first for both kinds."""
+        if self.device_sysctl("log_martians", packet.in_dev):
+            ends = f"{format_ip(packet.dst)} from {format_ip(packet.src)}"
+            is_source = not drop.detail.startswith("martian destination")
+            text = f"source {ends}, on" if is_source else f"destination {ends},"
+            self.kernel.log.write_limited(f"IPv4: martian {text} dev {packet.in_dev}")
 
     def report_full(self, table: str, detail: str) -> None:
         """Report that a table is full, as Linux does in the kernel log."""

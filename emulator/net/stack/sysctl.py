@@ -3,6 +3,9 @@
 Only settings that were changed are stored, the others have the kernel's default, so that a
 namespace of many devices costs nothing.  A device starts with the settings of ``default``, as in
 Linux.
+
+Every setting has its effect or is in ``NOT_EMULATED``; tests/unit/net/sysctl/test_effects.py sets
+each of the others and observes the packets.
 """
 
 from __future__ import annotations
@@ -12,18 +15,43 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.sock.settings import SocketSettings
 
-# Settings a namespace has once, with their defaults; those that have an effect here and others that
-# are often read.
+IP_FORWARD: Final = "net.ipv4.ip_forward"
+UNPRIVILEGED_PORT_START: Final = "net.ipv4.ip_unprivileged_port_start"
+# Settings a namespace has once, with their defaults.
 GLOBAL: Final = {
+    "net.core.somaxconn": 4096,
     "net.ipv4.fib_multipath_hash_policy": 0,
     "net.ipv4.icmp_echo_ignore_all": 0,
     "net.ipv4.icmp_echo_ignore_broadcasts": 1,
     "net.ipv4.ip_default_ttl": 64,
-    "net.ipv4.ip_forward": 0,
+    IP_FORWARD: 0,
+    UNPRIVILEGED_PORT_START: 1024,
+    "net.ipv4.tcp_fin_timeout": 60,
+    "net.ipv4.tcp_keepalive_intvl": 75,
+    "net.ipv4.tcp_keepalive_probes": 9,
+    "net.ipv4.tcp_keepalive_time": 7200,
+    "net.ipv4.tcp_retries2": 15,
+    "net.ipv4.tcp_syn_retries": 6,
+    "net.ipv4.tcp_synack_retries": 5,
     "net.ipv4.tcp_syncookies": 1,
+    "net.ipv4.tcp_tw_reuse": 2,
     "net.netfilter.nf_conntrack_max": 65536,
+}
+PORT_RANGE: Final = "net.ipv4.ip_local_port_range"
+RESERVED_PORTS: Final = "net.ipv4.ip_local_reserved_ports"
+PING_GROUP_RANGE: Final = "net.ipv4.ping_group_range"
+TCP_RMEM: Final = "net.ipv4.tcp_rmem"
+TCP_WMEM: Final = "net.ipv4.tcp_wmem"
+# Settings that are several numbers.
+VECTORS: Final[dict[str, tuple[int, ...]]] = {
+    PORT_RANGE: (32768, 60999),
+    RESERVED_PORTS: (),
+    PING_GROUP_RANGE: (1, 0),
+    TCP_RMEM: (4096, 131072, 6291456),
+    TCP_WMEM: (4096, 16384, 4194304),
 }
 GC_THRESH1: Final = "net.ipv4.neigh.default.gc_thresh1"
 GC_THRESH2: Final = "net.ipv4.neigh.default.gc_thresh2"
@@ -65,25 +93,92 @@ NEIGH: Final = {
     "unres_qlen": 101,
     "unres_qlen_bytes": 212992,
 }
+# Settings that can be read but not changed; those of devices by their last word.
+NOT_EMULATED: Final = frozenset(
+    {
+        "accept_redirects",
+        "accept_source_route",
+        "net.ipv4.conf.all.medium_id",
+        "net.ipv4.ip_default_ttl",
+        "net.ipv4.tcp_syncookies",
+        "secure_redirects",
+        "send_redirects",
+        "shared_media",
+        "src_valid_mark",
+        "unres_qlen_bytes",
+    }
+)
+_ALL_FORWARDING: Final = "net.ipv4.conf.all.forwarding"
 _CONF: Final = "net.ipv4.conf."
 _NEIGH: Final = "net.ipv4.neigh."
 # The beginning and the end of the name of each setting that a device has.
 _OF_DEVICE: Final = (*((_CONF, f".{key}") for key in CONF), *((_NEIGH, f".{key}") for key in NEIGH))
 
 
+def _apply(sockets: SocketSettings, name: str, value: int) -> None:
+    """Pass a setting on to the sockets, if it is one of theirs."""
+    if name == "net.core.somaxconn":
+        sockets.somaxconn = value
+    elif name == UNPRIVILEGED_PORT_START:
+        sockets.unprivileged_port_start = value
+    elif name == "net.ipv4.tcp_fin_timeout":
+        sockets.fin_timeout_s = value
+    elif name == "net.ipv4.tcp_keepalive_intvl":
+        sockets.keepalive_interval_s = value
+    elif name == "net.ipv4.tcp_keepalive_probes":
+        sockets.keepalive_probes = value
+    elif name == "net.ipv4.tcp_keepalive_time":
+        sockets.keepalive_time_s = value
+    elif name == "net.ipv4.tcp_retries2":
+        sockets.retries2 = value
+    elif name == "net.ipv4.tcp_syn_retries":
+        sockets.syn_retries = value
+    elif name == "net.ipv4.tcp_synack_retries":
+        sockets.synack_retries = value
+    elif name == "net.ipv4.tcp_tw_reuse":
+        sockets.tw_reuse = value
+
+
 class Sysctl(dict[str, int]):
     """The settings that were changed; each change voids the cached flows."""
 
-    def __init__(self, kernel: Kernel) -> None:
+    def __init__(self, ns: NetNs) -> None:
         super().__init__()
-        self._kernel = kernel
+        self._ns = ns
         # False while no device answers or learns ARP for other hosts; each message checks it.
         self.has_arp_settings = False
+        self._vectors: dict[str, tuple[int, ...]] = {}
 
     def __setitem__(self, name: str, value: int) -> None:
+        if name == _ALL_FORWARDING:
+            name = IP_FORWARD
+        if name == IP_FORWARD and value != self.get(name, 0):
+            # A change applies to every device (inet_forward_change).
+            for each in [each for each in self if each.endswith(".forwarding")]:
+                self.pop(each)
         super().__setitem__(name, value)
+        _apply(self._ns.sockets.settings, name, value)
         self.has_arp_settings |= name.endswith((".proxy_arp", ".proxy_arp_pvlan", ".arp_accept"))
-        self._kernel.invalidate_flows()
+        self._ns.kernel.invalidate_flows()
+
+    def vector(self, name: str) -> tuple[int, ...]:
+        """The value of one of ``VECTORS``."""
+        return self._vectors.get(name, VECTORS[name])
+
+    def set_vector(self, name: str, value: tuple[int, ...]) -> None:
+        """Change one of ``VECTORS``."""
+        self._vectors[name] = value
+        sockets = self._ns.sockets.settings
+        if name == PORT_RANGE:
+            sockets.port_range = (value[0], value[1])
+        elif name == RESERVED_PORTS:
+            sockets.reserved_ports = frozenset(value)
+        elif name == PING_GROUP_RANGE:
+            sockets.ping_groups = (value[0], value[1])
+        elif name == TCP_RMEM:
+            sockets.set_receive_buffer(value[1], value[2])
+        elif name == TCP_WMEM:
+            sockets.set_send_buffer(value[1], value[2])
 
     def read(self, name: str, devices: Iterable[str]) -> int | None:
         """The value in force; None if a namespace with these devices has no such setting."""
@@ -100,13 +195,13 @@ class Sysctl(dict[str, int]):
                 if key not in known or (dev not in special and dev not in devices):
                     return None
                 if key == "forwarding":
-                    return self.get("net.ipv4.ip_forward", 0)
+                    return self.get(IP_FORWARD, 0)
                 return known[key]
         return None
 
     def names(self, devices: Iterable[str]) -> list[str]:
         """Every setting of a namespace with these devices, sorted."""
-        every = dict.fromkeys((*self, *GLOBAL))
+        every = dict.fromkeys((*self, *VECTORS, *GLOBAL))
         for prefix, known, special in (
             (_CONF, CONF, ("all", "default")),
             (_NEIGH, NEIGH, ("default",)),

@@ -221,6 +221,9 @@ class ShellContext:
     # Of a container that does not run as root: the numbers of its user and groups.
     uid: int = 0
     groups: tuple[int, ...] = (0,)
+    # Of a privileged container: records an Event for a sysctl that is not emulated, which is then
+    # no error, so that init containers succeed.
+    warn: Callable[[str], None] | None = None
     # The shell that runs, the path by which it was called, its script, if that is a file, and the
     # line of the command.
     shell: str = "sh"

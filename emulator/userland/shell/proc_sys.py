@@ -1,22 +1,81 @@
-"""/proc/sys: the sysctls of a network namespace, by name and as files."""
+"""/proc/sys: the sysctls of a network namespace as text, by name and as files."""
 
 from __future__ import annotations
 
+import errno
+import os
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+from itertools import groupby
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.stack.sysctl import (
+    NOT_EMULATED,
+    PING_GROUP_RANGE,
+    PORT_RANGE,
+    RESERVED_PORTS,
+    UNPRIVILEGED_PORT_START,
+    VECTORS,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from podwire.emulator.net.stack.netns import NetNs
 
+_INT_MAX: Final = (1 << 31) - 1
+_PORT_MAX: Final = 65535
+# The values that Linux accepts, by the last word of the name; else any int.
+_LIMITS: Final = {
+    "base_reachable_time_ms": (0, _INT_MAX),
+    "fib_multipath_hash_policy": (0, 3),
+    "gc_thresh1": (0, _INT_MAX),
+    "gc_thresh2": (0, _INT_MAX),
+    "gc_thresh3": (0, _INT_MAX),
+    "icmp_echo_ignore_all": (0, 1),
+    "icmp_echo_ignore_broadcasts": (0, 1),
+    "ip_default_ttl": (1, 255),
+    "ip_local_port_range": (1, _PORT_MAX),
+    "ip_unprivileged_port_start": (0, _PORT_MAX),
+    "mcast_solicit": (0, _INT_MAX),
+    "ping_group_range": (0, (1 << 32) - 2),
+    "proxy_qlen": (0, _INT_MAX),
+    "somaxconn": (0, _INT_MAX),
+    "tcp_keepalive_probes": (0, 255),
+    "tcp_retries2": (0, 255),
+    "tcp_rmem": (1, _INT_MAX),
+    "tcp_syn_retries": (1, 127),
+    "tcp_synack_retries": (0, 255),
+    "tcp_tw_reuse": (0, 2),
+    "tcp_wmem": (1, _INT_MAX),
+    "ucast_solicit": (0, _INT_MAX),
+    "unres_qlen": (0, _INT_MAX),
+}
+# The smallest and the largest value that is emulated, where Linux accepts more.
+_EMULATED: Final = {
+    "base_reachable_time_ms": (1, _INT_MAX),
+    "fib_multipath_hash_policy": (0, 1),
+    "mcast_solicit": (1, _INT_MAX),
+    "somaxconn": (1, _INT_MAX),
+    "tcp_keepalive_intvl": (1, _INT_MAX),
+    "tcp_keepalive_time": (1, _INT_MAX),
+    "ucast_solicit": (1, _INT_MAX),
+}
+
+
+class SysctlError(OSError):
+    """A rejected read or write: ENOENT, EINVAL, EACCES, or ENOTSUP for what is not emulated."""
+
+    def __init__(self, number: int) -> None:
+        super().__init__(number, "not emulated" if number == errno.ENOTSUP else os.strerror(number))
+
 
 def parse_setting(text: str) -> int | None:
-    """The value of a sysctl, a decimal number of 32 bits; None for other text."""
-    match = re.fullmatch(r"\s*(-?[0-9]{1,10})\s*", text)
-    value = int(match[1]) if match is not None else 1 << 31
-    return value if -(1 << 31) <= value < 1 << 31 else None
+    """A decimal, octal or hexadecimal number, as in C; None for other text."""
+    match = re.fullmatch(
+        r"\s*-?(?:(0x[0-9a-f]{1,9})|(0[0-7]{0,12})|[1-9][0-9]{0,10})\s*", text, re.I
+    )
+    return None if match is None else int(text, 16 if match[1] else 8 if match[2] else 10)
 
 
 def sysctl_name(name: str) -> str:
@@ -32,18 +91,108 @@ def sysctl_path(name: str) -> str:
     return "/".join(parts)
 
 
+def read_sysctl(ns: NetNs, name: str) -> str:
+    """Return a value as its file shows it; raises SysctlError."""
+    if name == RESERVED_PORTS:
+        ports = enumerate(ns.sysctl.vector(name))
+        runs = ([port for _, port in run] for _, run in groupby(ports, lambda at: at[1] - at[0]))
+        return ",".join(f"{run[0]}-{run[-1]}" if run[1:] else str(run[0]) for run in runs)
+    if name in VECTORS:
+        return "\t".join(map(str, ns.sysctl.vector(name)))
+    value = ns.sysctl.read(name, ns.devices)
+    if value is not None:
+        return str(value)
+    # Few programs get here, and the list is long.
+    from podwire.emulator.userland.shell.commands.net import other_sysctls
+
+    if name in other_sysctls.DEFAULTS:
+        return other_sysctls.DEFAULTS[name]
+    raise SysctlError(errno.ENOTSUP if other_sysctls.exists(name, ns.devices) else errno.ENOENT)
+
+
+def write_sysctl(ns: NetNs, name: str, text: str) -> None:
+    """Change a value; raises SysctlError.  Writing the current value always succeeds."""
+    current = read_sysctl(ns, name)
+    if name == RESERVED_PORTS:
+        ns.sysctl.set_vector(name, _parse_ports(text))
+        return
+    if name not in VECTORS and ns.sysctl.read(name, ns.devices) is None:
+        if text.split() != current.split():
+            raise SysctlError(errno.ENOTSUP)
+        return
+    key = name.rpartition(".")[2]
+    before = tuple(map(int, current.split()))
+    values = _parse_numbers(text, before, *_LIMITS.get(key, (-_INT_MAX - 1, _INT_MAX)))
+    least, most = _EMULATED.get(key, (values[0], values[0]))
+    is_fixed = name in NOT_EMULATED or key in NOT_EMULATED
+    if (is_fixed and values != before) or not least <= values[0] <= most:
+        raise SysctlError(errno.ENOTSUP)
+    sockets = ns.sockets.settings
+    if (name == PORT_RANGE and not sockets.unprivileged_port_start <= values[0] <= values[1]) or (
+        name == UNPRIVILEGED_PORT_START and values[0] > sockets.port_range[0]
+    ):
+        raise SysctlError(errno.EINVAL)
+    if name == PING_GROUP_RANGE and values[0] > values[1]:
+        values = (1, 0)
+    if name in VECTORS:
+        ns.sysctl.set_vector(name, values)
+    else:
+        ns.sysctl[name] = values[0]
+
+
+def _parse_numbers(text: str, before: tuple[int, ...], least: int, most: int) -> tuple[int, ...]:
+    """As in Linux, numbers that are missing at the end keep their values."""
+    values = []
+    for word in text.split():
+        number = parse_setting(word)
+        if number is None or not least <= number <= most:
+            raise SysctlError(errno.EINVAL)
+        values.append(number)
+    if not 1 <= len(values) <= len(before):
+        raise SysctlError(errno.EINVAL)
+    return (*values, *before[len(values) :])
+
+
+def _parse_ports(text: str) -> tuple[int, ...]:
+    """Parse a list such as ``8080,9000-9010``."""
+    ports: set[int] = set()
+    for item in text.strip().removesuffix(",").split(",") if text.strip() else ():
+        low, dash, high = item.partition("-")
+        first, last = parse_setting(low), parse_setting(high if dash else low)
+        if first is None or last is None or not first <= last <= _PORT_MAX:
+            raise SysctlError(errno.EINVAL)
+        ports.update(range(first, last + 1))
+    return tuple(sorted(ports))
+
+
+def set_or_warn(ns: NetNs, name: str, text: str, warn: Callable[[str], None] | None) -> None:
+    """Change a value; with ``warn``, one that is not emulated is reported and is no error."""
+    try:
+        write_sysctl(ns, name, text)
+    except SysctlError as error:
+        if warn is None or error.errno != errno.ENOTSUP:
+            raise
+        warn(f'sysctl "{name}" is not emulated: setting it to "{text.strip()}" has no effect')
+
+
 class ProcSys(Mapping[str, Callable[[], bytes]]):
     """The files in /proc/sys with the current values of a namespace, for ``cat`` and ``ls``."""
 
-    def __init__(self, ns: NetNs) -> None:
+    def __init__(self, ns: NetNs, warn: Callable[[str], None] | None = None) -> None:
+        """See ``set_or_warn`` for ``warn``."""
         self._ns = ns
+        self._warn = warn
 
     def __getitem__(self, path: str) -> Callable[[], bytes]:
-        name = path.removeprefix("/proc/sys/")
-        value = self._ns.sysctl.read(sysctl_name(name), self._ns.devices)
-        if value is None or name == path:
+        if not path.startswith("/proc/sys/"):
             raise KeyError(path)
-        return lambda: f"{value}\n".encode()
+        name = sysctl_name(path.removeprefix("/proc/sys/"))
+        try:
+            read_sysctl(self._ns, name)
+        except SysctlError as error:
+            if error.errno == errno.ENOENT:
+                raise KeyError(path) from None
+        return lambda: f"{read_sysctl(self._ns, name)}\n".encode()
 
     def __iter__(self) -> Iterator[str]:
         names = self._ns.sysctl.names(self._ns.devices)
@@ -53,13 +202,15 @@ class ProcSys(Mapping[str, Callable[[], bytes]]):
         return len(self._ns.sysctl.names(self._ns.devices))
 
     def write(self, path: str, data: bytes) -> bool:
-        """Set a value; returns False if it is not a decimal number."""
-        text = data.decode("ascii", "replace").strip()
-        if not text:
-            # With ``>``, a shell first truncates the file.
+        """Set a value; returns False if it is invalid, and raises SysctlError for other errors."""
+        name = sysctl_name(path.removeprefix("/proc/sys/"))
+        # With ``>``, a shell first truncates the file.
+        if not data:
             return True
-        number = parse_setting(text)
-        if number is None:
+        try:
+            set_or_warn(self._ns, name, data.decode("ascii", "replace"), self._warn)
+        except SysctlError as error:
+            if error.errno != errno.EINVAL:
+                raise
             return False
-        self._ns.sysctl[sysctl_name(path.removeprefix("/proc/sys/"))] = number
         return True

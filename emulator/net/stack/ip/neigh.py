@@ -31,10 +31,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.timers import Timer
 
-# Packets that wait for one reply; beyond it the oldest is dropped.  What
-# net.ipv4.neigh.default.unres_qlen shows today (unres_qlen_bytes 212,992 over the size of a small
-# skb).
-MAX_QUEUE: Final = 101
 # Entries of a namespace that are not permanent, unless gc_thresh3 is changed.
 MAX_ENTRIES: Final = ROOT_ONLY[GC_THRESH3]
 # Permanent entries of a namespace.  Linux has no limit; flannel and Calico add one for each node.
@@ -43,12 +39,7 @@ MAX_PERMANENT: Final = 65536
 # this recently (neigh_alloc, neigh_forced_gc).  Linux also spares them in a full table.
 FORCED_GC_S: Final = 5.0
 PERIODIC_GC_S: Final = 15.0  # half of base_reachable_time_ms (neigh_periodic_work)
-RETRANS_S: Final = 1.0  # retrans_time_ms
-BASE_REACHABLE_S: Final = 30.0  # base_reachable_time_ms, drawn between half and one and a half
-DELAY_PROBE_S: Final = 5.0  # delay_first_probe_time
-CONFIRMED_S: Final = 2 * DELAY_PROBE_S  # how long TCP progress replaces a probe
-MCAST_PROBES: Final = 3  # mcast_solicit
-UCAST_PROBES: Final = 3  # ucast_solicit
+MIN_TIMER_S: Final = 0.01  # as in Linux, whatever the sysctls are
 LOCKTIME_S: Final = 1.0  # of several replies within this time, the first wins
 
 _VALID: Final = frozenset(
@@ -107,7 +98,7 @@ class NeighbourTable:
             if state is NeighState.STALE:
                 if flow is not None:
                     flow.cacheable = False
-                self._enter(entry, NeighState.DELAY, DELAY_PROBE_S)
+                self._enter(entry, NeighState.DELAY, self._delay_s(entry))
             assert entry.mac is not None
             if packet.trace is not None:
                 detail = f"{format_ip(nexthop)} dev {dev.name} lladdr {format_mac(entry.mac)} "
@@ -121,14 +112,15 @@ class NeighbourTable:
             if reason := dev.broken_link(nexthop):
                 detail += f", {reason}"
             packet.trace.step(self._ns.name, "neigh", detail, packet)
-        if len(entry.queue) >= MAX_QUEUE:
+        limit = self._ns.neigh_sysctl("unres_qlen", dev.name)
+        while entry.queue and len(entry.queue) >= limit:
             lost = entry.queue.pop(0)
-            detail = f"{format_ip(nexthop)} dev {dev.name}: {MAX_QUEUE} packets are waiting for ARP"
+            detail = f"{format_ip(nexthop)} dev {dev.name}: {limit} packets are waiting for ARP"
             self._ns.count_drop(Drop(DropReason.NEIGH_QUEUE_FULL, detail), lost)
         entry.queue.append(packet)
         if state is not NeighState.INCOMPLETE:
             entry.probes = 0
-            self._enter(entry, NeighState.INCOMPLETE, RETRANS_S)
+            self._enter(entry, NeighState.INCOMPLETE, self._retrans_s(entry))
             self._solicit(entry)
         return None
 
@@ -228,39 +220,51 @@ class NeighbourTable:
             entry.updated_at = now
             self._kernel.invalidate_flows()
         if timeout_s is not None:
-            entry.timer = self._kernel.timers.at(now + timeout_s, lambda: self._expire(entry))
+            when = now + max(timeout_s, MIN_TIMER_S)
+            entry.timer = self._kernel.timers.at(when, lambda: self._expire(entry))
         if timeout_s is None and state is not NeighState.PERMANENT:
             self._idle[entry] = None
             self._schedule_gc()
         else:
             self._idle.pop(entry, None)
 
-    def _reachable_s(self) -> float:
-        return BASE_REACHABLE_S * (0.5 + self._kernel.rng.random())
+    def _reachable_s(self, entry: Neighbour) -> float:
+        base_s = self._ns.neigh_sysctl("base_reachable_time_ms", entry.dev.name) / 1000
+        return base_s * (0.5 + self._kernel.rng.random())
+
+    def _retrans_s(self, entry: Neighbour) -> float:
+        return self._ns.neigh_sysctl("retrans_time_ms", entry.dev.name) / 1000
+
+    def _delay_s(self, entry: Neighbour) -> float:
+        return float(self._ns.neigh_sysctl("delay_first_probe_time", entry.dev.name))
 
     def _expire(self, entry: Neighbour) -> None:
         """neigh_timer_handler."""
         entry.timer = None
         now = self._kernel.clock()
         confirmed_at = self._ns.sockets.progress_at.get(entry.ip, -math.inf)
+        # Recent progress of TCP replaces a probe.
+        is_confirmed = now <= confirmed_at + 2 * self._delay_s(entry)
         match entry.state:
-            case NeighState.REACHABLE | NeighState.DELAY if now <= confirmed_at + CONFIRMED_S:
-                self._enter(entry, NeighState.REACHABLE, confirmed_at + self._reachable_s() - now)
+            case NeighState.REACHABLE | NeighState.DELAY if is_confirmed:
+                self._enter(
+                    entry, NeighState.REACHABLE, confirmed_at + self._reachable_s(entry) - now
+                )
             case NeighState.REACHABLE:
-                if now <= entry.used_at + DELAY_PROBE_S:
-                    self._enter(entry, NeighState.DELAY, DELAY_PROBE_S)
+                if now <= entry.used_at + self._delay_s(entry):
+                    self._enter(entry, NeighState.DELAY, self._delay_s(entry))
                 else:
                     self._enter(entry, NeighState.STALE, None)
             case NeighState.DELAY:
                 entry.probes = 0
-                self._enter(entry, NeighState.PROBE, RETRANS_S)
+                self._enter(entry, NeighState.PROBE, self._retrans_s(entry))
                 self._solicit(entry)
             case NeighState.PROBE | NeighState.INCOMPLETE:
-                limit = UCAST_PROBES if entry.state is NeighState.PROBE else MCAST_PROBES
-                if entry.probes >= limit:
+                limit = "ucast_solicit" if entry.state is NeighState.PROBE else "mcast_solicit"
+                if entry.probes >= self._ns.neigh_sysctl(limit, entry.dev.name):
                     self._fail(entry)
                 else:
-                    self._enter(entry, entry.state, RETRANS_S)
+                    self._enter(entry, entry.state, self._retrans_s(entry))
                     self._solicit(entry)
             case _:
                 pass
@@ -315,7 +319,7 @@ class NeighbourTable:
             entry.mac, entry.updated_at = mac, now
             self._kernel.invalidate_flows()
         if confirmed:
-            self._enter(entry, NeighState.REACHABLE, self._reachable_s())
+            self._enter(entry, NeighState.REACHABLE, self._reachable_s(entry))
         elif is_new:
             self._enter(entry, NeighState.STALE, None)
         queue, entry.queue = entry.queue, []
@@ -335,7 +339,7 @@ class NeighbourTable:
         if entry is None:
             raise UsageError("RTNETLINK answers: No buffer space available")
         entry.mac = mac if mac is not None else dev.mac
-        timeout = self._reachable_s() if state is NeighState.REACHABLE else None
+        timeout = self._reachable_s(entry) if state is NeighState.REACHABLE else None
         self._enter(entry, state, timeout)
         self._kernel.invalidate_flows()
         queue, entry.queue = entry.queue, []

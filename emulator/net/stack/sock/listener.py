@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -10,8 +10,6 @@ if TYPE_CHECKING:
     from podwire.emulator.base.owner import Owner
     from podwire.emulator.net.stack.sock.table import SocketTable
     from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection
-
-SOMAXCONN: Final = 4096  # net.core.somaxconn: a larger backlog is cut to this
 
 
 def _nothing() -> None:
@@ -35,7 +33,7 @@ class TcpListener:
     def __init__(self, table: SocketTable, local: Endpoint, backlog: int) -> None:
         self._table = table
         self.local = local
-        self.backlog = min(max(backlog, 1), SOMAXCONN)
+        self.backlog = max(min(backlog, table.settings.somaxconn), 1)
         self.accept_queue: list[TcpConnection] = []
         self.half_open = 0
         self.owner: Owner | None = None

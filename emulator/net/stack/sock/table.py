@@ -19,6 +19,7 @@ from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import pick_port
+from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
@@ -46,6 +47,7 @@ MAX_REPLIES: Final = 1024
 # A connection that replaces one in TIME_WAIT starts with a sequence number this far beyond the old
 # one's (tcp_conn_request).
 TIME_WAIT_REUSE_GAP: Final = 65535 + 2
+TIME_WAIT_REUSE_DELAY_S: Final = 1.0  # net.ipv4.tcp_tw_reuse_delay
 
 MAX_PACKET: Final = 65535  # an IPv4 packet's total length; lo's MTU is one more
 ANY: Final = Endpoint(0, 0)
@@ -68,6 +70,7 @@ class SocketTable(LocalDelivery):
     ) -> None:
         """``clock`` gives seconds (the loop's time); ``rng`` ports and sequence numbers."""
         self._ns = ns
+        self.settings = SocketSettings()
         self._clock = clock
         self._rng = rng
         self._secret = rng.getrandbits(64)
@@ -81,7 +84,7 @@ class SocketTable(LocalDelivery):
         self.mib: dict[str, int] = defaultdict(int)
         self._segments_in = 0
         self._segments_out = 0
-        self._udp = UdpSockets(ns, rng, self.mib)
+        self._udp = UdpSockets(ns, rng, self.mib, self.settings)
         # Like raw sockets, they see ICMP errors and the segments that belong to no connection.
         self.raw_listeners: tuple[Callable[[Packet], None], ...] = ()
         self._ping = PingSockets(ns, rng)
@@ -102,7 +105,9 @@ class SocketTable(LocalDelivery):
         if ip and not self._ns.is_local(ip):
             raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
         if not port:
-            free = pick_port(self._rng, lambda candidate: self._listening(ip, candidate))
+            free = pick_port(
+                self._rng, self.settings, lambda candidate: self._listening(ip, candidate)
+            )
             if free is None:
                 raise OSError(errno.EADDRINUSE, "Address already in use")
             port = free
@@ -138,8 +143,9 @@ class SocketTable(LocalDelivery):
         if not port:
             free = pick_port(
                 self._rng,
+                self.settings,
                 lambda candidate: (
-                    (source, candidate, *remote) in self._connections
+                    self._is_in_use((source, candidate, *remote))
                     or self._listening(source, candidate)
                 ),
             )
@@ -151,11 +157,23 @@ class SocketTable(LocalDelivery):
         if old is not None:
             if old.state is not State.TIME_WAIT:
                 raise OSError(errno.EADDRINUSE, "Address already in use")
+            if iss is None:
+                iss = (old.snd.nxt + TIME_WAIT_REUSE_GAP) & SEQ_MASK
             self._forget(old)
         connection = self._new_connection(key, iss)
         self.mib["TcpActiveOpens"] += 1
         connection.connect()
         return connection
+
+    def _is_in_use(self, key: Key) -> bool:
+        """True if a connection has this key, unless tcp_tw_reuse frees it (tcp_twsk_unique)."""
+        old = self._connections.get(key)
+        if old is None:
+            return False
+        mode = self.settings.tw_reuse
+        if not mode or (mode == 2 and not self._ns.is_local(key[2])):
+            return True
+        return old.time_wait_age(self._clock()) < TIME_WAIT_REUSE_DELAY_S
 
     def udp_bind(
         self,
@@ -176,7 +194,11 @@ class SocketTable(LocalDelivery):
         local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
         mss = max(MIN_MSS, min(self._ns.route_mtu(remote.ip), MAX_PACKET) - 40)
         connection = TcpConnection(
-            local, remote, iss=self._iss(key) if iss is None else iss, mss=mss
+            local,
+            remote,
+            iss=self._iss(key) if iss is None else iss,
+            mss=mss,
+            settings=self.settings,
         )
         connection.schedule = self._touch
         connection.mib = self.mib

@@ -20,6 +20,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
+from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import Sender
 from podwire.emulator.net.stack.sock.tcp_state import RECEIVING, SENDING, TRANSITIONS, Input, State
@@ -33,13 +34,8 @@ if TYPE_CHECKING:
 
 DEFAULT_MSS: Final = 536  # RFC 9293 section 3.7.1: when the peer names none
 MIN_MSS: Final = 48  # TCP_MIN_SND_MSS: so no peer can make us send tiny segments
-WINDOW_SCALE: Final = 7  # what Linux offers with its default tcp_rmem
 DELAYED_ACK_S: Final = 0.04  # TCP_DELACK_MIN
-SYN_RETRIES: Final = 6  # net.ipv4.tcp_syn_retries: 127 s in all
-SYNACK_RETRIES: Final = 5  # net.ipv4.tcp_synack_retries
-RETRIES_2: Final = 15  # net.ipv4.tcp_retries2: about 15 minutes
 ORPHAN_RETRIES: Final = 8  # net.ipv4.tcp_orphan_retries 0 means 8
-FIN_TIMEOUT_S: Final = 60.0  # net.ipv4.tcp_fin_timeout
 TIME_WAIT_S: Final = 60.0  # TCP_TIMEWAIT_LEN
 CHALLENGE_INTERVAL_S: Final = 0.5  # net.ipv4.tcp_invalid_ratelimit
 
@@ -128,6 +124,7 @@ class TcpConnection:
         "_retries",
         "_syn_due",
         "_wants_probe",
+        "_window_scale",
         "error",
         "local",
         "mib",
@@ -140,6 +137,7 @@ class TcpConnection:
         "rcv",
         "remote",
         "schedule",
+        "settings",
         "snd",
         "soft_error",
         "state",
@@ -147,8 +145,18 @@ class TcpConnection:
         "wants_write_space",
     )
 
-    def __init__(self, local: Endpoint, remote: Endpoint, *, iss: int, mss: int) -> None:
+    def __init__(
+        self,
+        local: Endpoint,
+        remote: Endpoint,
+        *,
+        iss: int,
+        mss: int,
+        settings: SocketSettings | None = None,
+    ) -> None:
         """``mss`` is what the path allows (its MTU less 40), ``iss`` our first number."""
+        self.settings = settings = settings or SocketSettings()
+        self._window_scale = settings.window_scale
         self.local = local
         self.remote = remote
         self.mss = mss
@@ -164,8 +172,8 @@ class TcpConnection:
         self.queued_for_output = False  # the socket table's: already in its output queue
         self.timer_at: float | None = None  # the socket table's: the time of our entry in its heap
         self.opened_at = 0.0  # the socket table's, by its clock
-        self.snd = Sender(iss, min(mss, DEFAULT_MSS))
-        self.rcv = Receiver(0, mss)
+        self.snd = Sender(iss, min(mss, DEFAULT_MSS), settings.max_send_buffer)
+        self.rcv = Receiver(0, mss, settings.receive_buffer)
         self._iss = iss
         self._syn_due = False
         self._ack_now = False
@@ -251,11 +259,28 @@ class TcpConnection:
             self._transition(Input.CLOSE)
             self.schedule(self)
 
-    def keep_alive(self, idle_s: float, interval_s: float, count: int, *, now: float) -> None:
-        """End with ETIMEDOUT when the peer is gone, though nothing is sent (SO_KEEPALIVE)."""
+    def keep_alive(
+        self, idle_s: float = 0.0, interval_s: float = 0.0, count: int = 0, *, now: float
+    ) -> None:
+        """End with ETIMEDOUT when the peer is gone, though nothing is sent (SO_KEEPALIVE).
+
+        An argument that is 0 is taken from the tcp_keepalive sysctls.
+        """
         if self.state is not State.CLOSED:
-            self._keepalive = Keepalive(idle_s, interval_s, count, now=now)
+            settings = self.settings
+            self._keepalive = Keepalive(
+                idle_s or settings.keepalive_time_s,
+                interval_s or settings.keepalive_interval_s,
+                count or settings.keepalive_probes,
+                now=now,
+            )
             self.schedule(self)
+
+    def time_wait_age(self, now: float) -> float:
+        """Seconds in TIME_WAIT since the peer's last segment; 0 in other states."""
+        if self.state is not State.TIME_WAIT or self._linger_at is None:
+            return 0.0
+        return now - (self._linger_at - TIME_WAIT_S)
 
     def close(self, *, now: float) -> None:
         """Close the socket: send RST if data is unread (RFC 2525 section 2.17), else FIN."""
@@ -270,7 +295,7 @@ class TcpConnection:
         else:
             self.shutdown()
             if self.state is State.FIN_WAIT_2:
-                self._linger_at = now + FIN_TIMEOUT_S
+                self._linger_at = now + self.settings.fin_timeout_s
                 self.schedule(self)
 
     def abort(self, error: int = 0) -> None:
@@ -340,10 +365,10 @@ class TcpConnection:
         """Learn the peer's sequence number and options."""
         options = syn.options
         snd = self.snd
-        self.rcv = Receiver(syn.seq + 1, self.mss)
+        self.rcv = Receiver(syn.seq + 1, self.mss, self.settings.receive_buffer)
         snd.set_mss(max(MIN_MSS, min(self.mss, options.mss or DEFAULT_MSS)))
         if options.wscale is not None:
-            self.rcv.scale = WINDOW_SCALE
+            self.rcv.scale = self._window_scale
         snd.scale = min(options.wscale or 0, 14)  # RFC 7323 section 2.3
         snd.sack_ok = options.sack_ok
 
@@ -428,7 +453,7 @@ class TcpConnection:
             return
         self._transition(Input.FIN_ACKED)
         if self.state is State.FIN_WAIT_2 and self.orphan:
-            self._linger_at = now + FIN_TIMEOUT_S
+            self._linger_at = now + self.settings.fin_timeout_s
         elif self.state is State.TIME_WAIT:
             self._enter_time_wait(now)
         elif self.state is State.CLOSED:
@@ -456,7 +481,7 @@ class TcpConnection:
         elif rcv.unacked >= 2 * rcv.mss:
             self._ack_now = True
             if rcv.scale and self.snd.rtt.srtt is not None:
-                rcv.grow(now, self.snd.rtt.srtt)
+                rcv.grow(now, self.snd.rtt.srtt, self.settings.max_receive_buffer)
         elif payload and self._delack_at is None:
             self._delack_at = now + DELAYED_ACK_S
         if rcv.eof or rcv.queued != before:
@@ -542,11 +567,11 @@ class TcpConnection:
         snd = self.snd
         match self.state:
             case State.SYN_SENT:
-                limit = SYN_RETRIES
+                limit = self.settings.syn_retries
             case State.SYN_RECEIVED:
-                limit = SYNACK_RETRIES
+                limit = self.settings.synack_retries
             case _:
-                limit = ORPHAN_RETRIES if self.orphan else RETRIES_2
+                limit = ORPHAN_RETRIES if self.orphan else self.settings.retries2
         if snd.una == snd.nxt:
             # A peer that answers probes of its zero window may keep it shut (RFC 9293 section
             # 3.8.6.1).
@@ -614,9 +639,9 @@ class TcpConnection:
             snd.time_syn(now)
         snd.rto_at = now + snd.rtt.rto()
         if self.state is State.SYN_SENT:
-            options = Options(mss=self.mss, wscale=WINDOW_SCALE, sack_ok=True)
-            return Segment(self._iss & SEQ_MASK, 0, SYN, 0xFFFF, b"", options)
-        wscale = WINDOW_SCALE if self.rcv.scale else None
+            options = Options(mss=self.mss, wscale=self._window_scale, sack_ok=True)
+            return Segment(self._iss & SEQ_MASK, 0, SYN, min(self.rcv.limit, 0xFFFF), b"", options)
+        wscale = self._window_scale if self.rcv.scale else None
         options = Options(mss=self.mss, wscale=wscale, sack_ok=snd.sack_ok)
         window = self.rcv.window_field(syn=True)
         ack = self.rcv.next & SEQ_MASK

@@ -6,11 +6,6 @@ from typing import Final
 
 from podwire.emulator.net.stack.sock.ranges import RangeSet
 
-# What one connection may hold unread at first: more than Linux's tcp_rmem default (128 KiB), for at
-# 1 Gbit/s it is 4 ms of data, some round trips between two nodes.
-RECEIVE_BUFFER = 512 * 1024
-# It grows up to tcp_rmem's maximum.
-MAX_RECEIVE_BUFFER: Final = 6 * 1024 * 1024
 MAX_SACK_BLOCKS: Final = 4  # RFC 2018 section 3: 40 bytes of options hold four
 
 
@@ -36,12 +31,12 @@ class Receiver:
         "unacked",
     )
 
-    def __init__(self, start: int, mss: int) -> None:
-        """``start`` is the sequence number of the first payload byte (IRS + 1)."""
+    def __init__(self, start: int, mss: int, limit: int) -> None:
+        """``start`` is the first payload byte's number (IRS + 1), ``limit`` the buffer's size."""
         self.next = start
         self.acked = start  # RCV.NXT as last sent to the peer
         self.advertised = start  # the right edge of the window as last sent to the peer
-        self.limit = RECEIVE_BUFFER
+        self.limit = limit
         self.mss = mss
         self.scale = 0
         self.queued = 0
@@ -113,7 +108,7 @@ class Receiver:
         self.queued = 0
         return data
 
-    def grow(self, now: float, rtt_s: float) -> None:
+    def grow(self, now: float, rtt_s: float, maximum: int) -> None:
         """Have room for twice what the program reads in a round trip (tcp_rcv_space_adjust)."""
         read_to = self.next - self.queued
         if self._measured_at is not None:
@@ -121,7 +116,7 @@ class Receiver:
             if took_s < rtt_s or took_s <= 0:
                 return
             wanted = int(2 * (read_to - self._measured_from) * rtt_s / took_s)
-            self.limit = max(self.limit, min(wanted, MAX_RECEIVE_BUFFER))
+            self.limit = max(self.limit, min(wanted, maximum))
         self._measured_at, self._measured_from = now, read_to
 
     def _edge(self) -> int:
@@ -136,7 +131,8 @@ class Receiver:
         """True if reading freed so much that the peer should get a window update."""
         left = self.advertised - self.next
         gain = self._edge() - self.advertised
-        return gain >= 2 * self.mss and (left < self.limit // 2 or gain >= self.limit // 2)
+        half = self.limit // 2
+        return gain >= half or (gain >= 2 * self.mss and left < half)
 
     def window_field(self, *, syn: bool = False) -> int:
         """The window field for a segment that is sent now with ``next`` as its acknowledgment.

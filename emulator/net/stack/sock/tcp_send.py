@@ -18,6 +18,7 @@ from podwire.emulator.net.stack.sock.ranges import RangeSet
 from podwire.emulator.net.stack.sock.rtt import RttEstimator
 from podwire.emulator.net.wire.tcp import FIN, PSH
 
+MIN_SEND_BUFFER: Final = 4608  # SOCK_MIN_SNDBUF
 DUP_THRESH: Final = 3  # RFC 5681, RFC 6675
 # A super-segment leaves the host as one send of VXLAN datagrams: at most 65,507 bytes (UDP over
 # IPv4) with headers of up to 100 bytes (IP, TCP with options, Ethernet, VXLAN) before each piece,
@@ -55,6 +56,7 @@ class Sender:
         "fin_queued",
         "gso_bytes",
         "lost_end",
+        "max_flight",
         "max_window",
         "mss",
         "nodelay",
@@ -75,7 +77,8 @@ class Sender:
         "wl2",
     )
 
-    def __init__(self, iss: int, mss: int) -> None:
+    def __init__(self, iss: int, mss: int, max_flight: int) -> None:
+        self.max_flight = max(max_flight, MIN_SEND_BUFFER)  # the largest send buffer
         self.una = self.nxt = iss
         self.base = iss + 1  # sequence number of buffer[0]
         self.buffer = bytearray()
@@ -347,7 +350,7 @@ class Sender:
     def _poll_new(self, chunks: list[Chunk], last: int, now: float) -> None:
         mss = self.mss
         end = last - self.fin_queued
-        usable = self.una + self.window - self.nxt
+        usable = self.una + min(self.window, self.max_flight) - self.nxt
         cwnd_left = self.cc.cwnd - self.pipe()
         self._cwnd_limited = False
         while self.nxt < last:
@@ -357,7 +360,11 @@ class Sender:
                 if size < mss and not self.push_out:
                     self._cwnd_limited = cwnd_left < mss
                     # Silly window avoidance: a full segment, or half of the largest window seen.
-                    if cwnd_left < mss or size <= 0 or size < self.max_window // 2:
+                    if (
+                        cwnd_left < mss
+                        or size <= 0
+                        or size < min(self.max_window, self.max_flight) // 2
+                    ):
                         break
                 elif size > mss:
                     size -= size % mss

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.base.owner import Owner
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
+    from podwire.emulator.net.stack.sock.settings import SocketSettings
 
 MAX_PAYLOAD: Final = 65535 - 20 - 8
 # net.core.rmem_default; Linux counts each datagram's overhead too, here it is a constant.
@@ -140,11 +141,14 @@ class UdpSocket:
 class UdpSockets:
     """All UDP sockets of a namespace, found by port."""
 
-    def __init__(self, ns: SocketNamespace, rng: random.Random, mib: dict[str, int]) -> None:
+    def __init__(
+        self, ns: SocketNamespace, rng: random.Random, mib: dict[str, int], settings: SocketSettings
+    ) -> None:
         self._mib = mib
         self.received = 0
         self.sent = 0
         self._ns = ns
+        self._settings = settings
         self._rng = rng
         self._by_port: dict[int, list[UdpSocket]] = {}
         self._ident = 0
@@ -164,7 +168,9 @@ class UdpSockets:
                 raise unreachable_error(self._ns, remote.ip)
             ip = source
         if not port:
-            free = pick_port(self._rng, lambda candidate: self._taken(ip, candidate))
+            free = pick_port(
+                self._rng, self._settings, lambda candidate: self._taken(ip, candidate)
+            )
             if free is None:
                 raise OSError(errno.EAGAIN, "Resource temporarily unavailable")
             port = free

@@ -6,8 +6,8 @@ import random
 
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
+from podwire.emulator.net.stack.sock.settings import INITIAL_BUFFER, SocketSettings
 from podwire.emulator.net.stack.sock.tcp import Endpoint
-from podwire.emulator.net.stack.sock.tcp_receive import MAX_RECEIVE_BUFFER, RECEIVE_BUFFER
 from tests.support.net.joined_kernels import Segment
 
 DELAY_S = 0.05
@@ -23,7 +23,7 @@ def stream(*, reads: bool) -> tuple[int, int]:
     sender = net.kernels[0].root.sockets.tcp_connect(Endpoint(net.node_ip(1), 80))
     net.advance(1.0)
     receiver = listener.accept()
-    sender.send(bytes(8 * RECEIVE_BUFFER))
+    sender.send(bytes(8 * INITIAL_BUFFER))
     got: list[bytes] = []
     if reads:
         receiver.notify = lambda: got.append(receiver.read())
@@ -37,8 +37,8 @@ def stream(*, reads: bool) -> tuple[int, int]:
 
 def test_a_long_line_carries_more_than_the_first_window() -> None:
     most, limit = stream(reads=True)
-    assert 1.5 * RECEIVE_BUFFER < most <= limit <= MAX_RECEIVE_BUFFER
+    assert 1.5 * INITIAL_BUFFER < most <= limit <= SocketSettings().max_receive_buffer
 
 
 def test_a_program_that_does_not_read_gets_no_more_room() -> None:
-    assert stream(reads=False) == (0, RECEIVE_BUFFER)
+    assert stream(reads=False) == (0, INITIAL_BUFFER)

@@ -9,10 +9,10 @@ import pytest
 from podwire.emulator.net.addr import BROADCAST_MAC, format_ip, parse_ip
 from podwire.emulator.net.faults import Impairment
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
-from podwire.emulator.net.stack.ip.neigh import MAX_QUEUE
 from podwire.emulator.net.stack.packet import DropReason
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.stack.sysctl import NEIGH
 from podwire.emulator.net.wire.arp import REPLY, REQUEST, Arp
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP
 from tests.support.net.joined_kernels import Segment
@@ -109,11 +109,11 @@ def test_the_arp_queue_is_limited_and_drops_the_oldest_packet() -> None:
     net = Segment()
     pod = net.pod(0, 2)
     sock = pod.sockets.ping_open()
-    for seq in range(MAX_QUEUE + 5):
+    for seq in range(NEIGH["unres_qlen"] + 5):
         sock.send(parse_ip("10.2.1.99"), seq, b"")
     assert pod.drops[DropReason.NEIGH_QUEUE_FULL].packets == 5
     net.advance(4)
-    assert pod.drops[DropReason.NEIGH_FAILED].packets == MAX_QUEUE
+    assert pod.drops[DropReason.NEIGH_FAILED].packets == NEIGH["unres_qlen"]
 
 
 def test_arp_does_not_change_a_permanent_neighbour() -> None:

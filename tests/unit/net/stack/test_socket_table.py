@@ -9,7 +9,7 @@ import pytest
 
 from podwire.emulator.net.addr import parse_ip
 from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError, Packet
-from podwire.emulator.net.stack.sock import ports, table, udp
+from podwire.emulator.net.stack.sock import table, udp
 from podwire.emulator.net.stack.sock.render import render_ss
 from podwire.emulator.net.stack.sock.table import SocketTable
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -182,8 +182,8 @@ def test_a_newer_syn_replaces_a_connection_in_time_wait(ns: Namespace) -> None:
     assert answer.seq == (fin.seq + 1 + table.TIME_WAIT_REUSE_GAP) & 0xFFFFFFFF
 
 
-def test_ephemeral_ports_are_in_linuxs_range_and_run_out(ns: Namespace, monkeypatch) -> None:
-    monkeypatch.setattr(ports, "EPHEMERAL_LAST", ports.EPHEMERAL_FIRST + 2)
+def test_ephemeral_ports_are_in_linuxs_range_and_run_out(ns: Namespace) -> None:
+    ns.table.settings.port_range = (32768, 32770)
     got = {ns.table.tcp_connect(Endpoint(THEM, 80)).local.port for _ in range(3)}
     assert got == {32768, 32769, 32770}
     with pytest.raises(OSError, match="Cannot assign") as caught:

@@ -7,7 +7,7 @@ import itertools
 
 import pytest
 
-from podwire.emulator.net.stack.sock import tcp_receive
+from podwire.emulator.net.stack.sock import settings
 from podwire.emulator.net.stack.sock.tcp import ORPHAN_RETRIES, TIME_WAIT_S, Endpoint, TcpConnection
 from podwire.emulator.net.stack.sock.tcp_state import TRANSITIONS, Input, State
 from podwire.emulator.net.wire.tcp import ACK, FIN, PSH, RST, SYN, Options
@@ -420,7 +420,7 @@ def test_the_window_is_not_opened_in_tiny_steps(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """RFC 9293 section 3.8.6.2.2: against silly windows."""
-    monkeypatch.setattr(tcp_receive, "RECEIVE_BUFFER", 20_000)
+    monkeypatch.setattr(settings, "INITIAL_BUFFER", 20_000)
     c = established()
     edges = []
     for seq in range(0, 5000, 10):

@@ -1,39 +1,147 @@
-"""sysctl."""
+"""sysctl, as in procps and busybox."""
 
 from __future__ import annotations
 
+import errno
+import re
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.proc_sys import parse_setting, sysctl_name, sysctl_path
+from podwire.emulator.userland.shell.options import Arguments, OptionError, Syntax
+from podwire.emulator.userland.shell.proc_sys import (
+    SysctlError,
+    read_sysctl,
+    set_or_warn,
+    sysctl_name,
+    sysctl_path,
+)
+
+SYNTAX: Final = Syntax(
+    "a|A|X|all b|binary e|ignore N|names n|values p|f|load=? q|quiet r|pattern= system w|write",
+    missing="d|h V o x deprecated dry-run",
+)
+_CONFIG: Final = "/etc/sysctl.conf"
+# For ``--system``; a file hides those of the same name in later directories.
+_DIRECTORIES: Final = ("/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib")
+_FAILED: Final = 255
 
 
 async def sysctl(ctx: ShellContext, argv: list[str]) -> int:
     """Print and change sysctls of the network namespace."""
-    words = [word for word in argv[1:] if not word.startswith("-")]
-    table, devices = ctx.ns.sysctl, ctx.ns.devices
-    if "-a" in argv[1:]:
-        words = table.names(devices)
-    status = 0
-    for word in words:
-        name, equals, value = word.partition("=")
-        name = sysctl_name(name.strip())
-        if table.read(name, devices) is None:
-            ctx.err(
-                f"sysctl: cannot stat /proc/sys/{sysctl_path(name)}: No such file or directory\n"
-            )
-            status = 255
-            continue
-        if equals:
-            number = parse_setting(value)
-            if number is None:
-                ctx.err(f'sysctl: setting key "{name}": Invalid argument\n')
-                status = 255
-                continue
-            table[name] = number
-        found = table.read(name, devices)
-        ctx.out(f"{found}\n" if "-n" in argv[1:] else f"{name} = {found}\n")
-    return status
+    args = SYNTAX.parse(argv)
+    try:
+        pattern = re.compile(args.value("r", ""))
+    except re.error as error:
+        raise OptionError(f"invalid pattern: {error}") from None
+    run = _Run(ctx, args, pattern)
+    if args.flags & {"a", "system"} and args.operands:
+        raise OptionError(f"extra operand '{args.operands[0]}'")
+    if "a" in args:
+        run.show("")
+    elif "system" in args:
+        paths = _system_files(ctx)
+        ctx.out("" if "q" in args else "".join(f"* Applying {path} ...\n" for path in paths))
+        for path in paths:
+            run.load(path)
+    elif "p" in args:
+        for path in [*filter(None, args.values("p")), *args.operands] or [_CONFIG]:
+            run.load(path)
+    elif not args.operands:
+        raise OptionError("no variables specified")
+    else:
+        for word in args.operands:
+            if "=" in word or "w" in args:
+                run.assign(word)
+            else:
+                run.show(sysctl_name(word))
+    return run.status
 
 
-COMMAND: Final = Command(sysctl, usage="sysctl [-n] [-a] [-w] NAME[=VALUE]...")
+def _system_files(ctx: ShellContext) -> list[str]:
+    found: dict[str, str] = {}
+    for directory in (f"{each}/sysctl.d" for each in _DIRECTORIES):
+        for name in ctx.files.listdir(directory) if ctx.files.is_dir(directory) else ():
+            if name.endswith(".conf"):
+                found.setdefault(name, f"{directory}/{name}")
+    last = [_CONFIG] if ctx.files.exists(_CONFIG) else []
+    return [*(found[name] for name in sorted(found)), *last]
+
+
+class _Run:
+    """One invocation, which continues after an error."""
+
+    def __init__(self, ctx: ShellContext, args: Arguments, pattern: re.Pattern[str]) -> None:
+        self._ctx = ctx
+        self._args = args
+        self._pattern = pattern
+        self.status = 0
+
+    def show(self, name: str) -> None:
+        """Print a setting, or all settings below a prefix."""
+        ns = self._ctx.ns
+        prefix = f"{name.rstrip('.')}." if name else ""
+        below = [each for each in ns.sysctl.names(ns.devices) if each.startswith(prefix)]
+        for each in filter(self._pattern.search, below or [name]):
+            try:
+                self._print(each, read_sysctl(ns, each))
+            except SysctlError as error:
+                self._reject("reading", each, error)
+
+    def assign(self, setting: str, *, may_fail: bool = False) -> None:
+        """Apply ``NAME=VALUE``."""
+        ctx = self._ctx
+        name, equals, value = (each.strip() for each in setting.partition("="))
+        if not equals or not name:
+            self._fail(f'"{setting}" must be of the form name=value')
+            return
+        name = sysctl_name(name)
+        if not self._pattern.search(name):
+            return
+        warnings: list[str] = []
+        try:
+            set_or_warn(ctx.ns, name, value, None if ctx.warn is None else warnings.append)
+        except SysctlError as error:
+            if not may_fail or error.errno == errno.ENOTSUP:
+                self._reject("setting", name, error)
+            return
+        if warnings and ctx.warn is not None:
+            ctx.err(f"sysctl: warning: {warnings[0]}\n")
+            ctx.warn(warnings[0])
+        elif "q" not in self._args:
+            self._print(name, value)
+
+    def load(self, path: str) -> None:
+        """Apply the settings of a file."""
+        try:
+            text = self._ctx.files.read(self._ctx.path(path)).decode("utf-8", "replace")
+        except OSError as error:
+            self._fail(f'cannot open "{path}": {error.strerror}')
+            return
+        for line in map(str.strip, text.splitlines()):
+            if line and line[0] not in "#;":
+                self.assign(line.removeprefix("-"), may_fail=line[0] == "-")
+
+    def _print(self, name: str, value: str) -> None:
+        # The dots in the name of a device are shown as slashes.
+        shown = sysctl_path(name).translate(str.maketrans("./", "/."))
+        if "N" in self._args:
+            self._ctx.out(f"{shown}\n")
+        elif "b" in self._args:
+            self._ctx.out(value)
+        else:
+            self._ctx.out(f"{value}\n" if "n" in self._args else f"{shown} = {value}\n")
+
+    def _reject(self, verb: str, name: str, error: SysctlError) -> None:
+        if error.errno != errno.ENOENT:
+            self._fail(f'{verb} key "{name}": {error.strerror}')
+        elif "e" not in self._args:
+            self._fail(f"cannot stat /proc/sys/{sysctl_path(name)}: {error.strerror}")
+
+    def _fail(self, text: str) -> None:
+        self._ctx.err(f"sysctl: {text}\n")
+        self.status = _FAILED
+
+
+COMMAND: Final = Command(
+    sysctl, usage="sysctl [-beNnqw] [-r PATTERN] -a | --system | -p [FILE] | NAME[=VALUE]..."
+)
