@@ -53,6 +53,7 @@ class DropReason(enum.StrEnum):
     LOOP = "loop"
     UNDERLAY_UNKNOWN_PEER = "underlay_unknown_peer"
     QUEUE_FULL = "queue_full"
+    QDISC_DROP = "qdisc_drop"
     LINK_BROKEN = "link_broken"
 
 

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.net.stack.devices.bridge import Bridge
+    from podwire.emulator.net.stack.devices.qdisc import TransmitQueue
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.skb import Skb
 
@@ -21,6 +22,7 @@ ETH_MIN_MTU: Final = 68  # ETH_MIN_MTU of linux/if_ether.h
 ETH_MAX_MTU: Final = 65535
 # A frame that crosses more devices of one host than this is in a forwarding loop.
 MAX_HOPS: Final = 256
+_NO_FEATURES: Final[frozenset[str]] = frozenset()
 
 
 class Device:
@@ -58,6 +60,9 @@ class Device:
         self.rx_dropped = 0
         self.tx_dropped = 0
         self.taps: tuple[Tap, ...] = ()
+        # None unless tc has added a qdisc, or ethtool has switched off an offload.
+        self.queue: TransmitQueue | None = None
+        self.features_off: frozenset[str] = _NO_FEATURES
         # Called once, when the device is removed.
         self.on_removed: tuple[Callable[[], None], ...] = ()
 
@@ -95,7 +100,7 @@ class Device:
             "up": self.up,
             "running": self.up and self.carrier,
             "operstate": self._operstate(),
-            "qdisc": self.qdisc if self.ever_up else "noop",
+            "qdisc": self._qdisc_name(),
             "txqlen": self.txqlen,
             "master": self.master.name if self.master is not None else "",
             "hairpin": self.hairpin,
@@ -108,6 +113,11 @@ class Device:
             "tx_dropped": self.tx_dropped,
         }
 
+    def _qdisc_name(self) -> str:
+        if self.queue is not None and self.queue.qdisc is not None:
+            return self.queue.qdisc.kind
+        return self.qdisc if self.ever_up else "noop"
+
     def _operstate(self) -> str:
         if not self.up:
             return "DOWN"
@@ -117,12 +127,14 @@ class Device:
 
     # -- frames ----------------------------------------------------------------------------------
 
-    def transmit(self, skb: Skb) -> Drop | None:
+    def transmit(self, skb: Skb, dequeued: bool = False) -> Drop | None:
         """Send a frame; a Drop explains why it did not leave (already counted)."""
         if not self.up:
             return self._count_tx_drop(
                 skb, Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down")
             )
+        if self.queue is not None and not dequeued:
+            return self.queue.enqueue(skb)
         length = skb.length if self.ethernet else len(skb.data)
         self.tx.packets += 1
         self.tx.bytes += length

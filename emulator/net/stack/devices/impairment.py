@@ -21,8 +21,11 @@ MAX_WAITING: Final = 1000
 class ImpairedLink:
     """One impairment, with the state of its queue."""
 
-    def __init__(self, impairment: Impairment, rng: random.Random) -> None:
+    def __init__(
+        self, impairment: Impairment, rng: random.Random, limit: int = MAX_WAITING
+    ) -> None:
         self.impairment = impairment
+        self.limit = limit
         self._rng = rng
         # When the rate limit lets the next packet start.
         self._free_at = 0.0
@@ -44,7 +47,7 @@ class ImpairedLink:
             heapq.heappop(waiting)
         found = []
         for _ in range(2 if chance(link.duplicate) else 1):
-            if len(waiting) < MAX_WAITING:
+            if len(waiting) < self.limit:
                 at = self._arrival(size, now)
                 heapq.heappush(waiting, at)
                 found.append((at, packet))

@@ -69,6 +69,8 @@ COMMANDS: Final = {
     "wget": "http.wget",
     "ip": "ip.ip",
     "kubectl": "kubectl.kubectl",
+    "ethtool": "link.ethtool",
+    "tc": "link.tc",
     "arp": "net.arp",
     "arping": "net.arping",
     "brctl": "net.brctl",

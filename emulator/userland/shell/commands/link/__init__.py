@@ -1,0 +1,1 @@
+"""Commands that shape, configure and measure links."""
