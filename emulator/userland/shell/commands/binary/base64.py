@@ -4,33 +4,31 @@ from __future__ import annotations
 
 import base64 as codec
 import binascii
+import re
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.input import read_input, split_options
+from podwire.emulator.userland.shell.input import read_input
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 _LINE_CHARS: Final = 76
-_NAMES: Final = {"--decode": "-d", "--wrap=0": "-w0", "--ignore-garbage": "-i"}
+_GARBAGE: Final = re.compile(rb"[^A-Za-z0-9+/=]")
+_SYNTAX: Final = Syntax("d|D|decode i|ignore-garbage w|wrap=", most=1)
 
 
 async def base64(ctx: ShellContext, argv: list[str]) -> int:
     """Encode a file or standard input, or decode it with -d."""
-    names: list[str] = []
-    decodes, width = False, _LINE_CHARS
-    for letter, value in split_options([_NAMES.get(word, word) for word in argv], "w"):
-        if not letter:
-            names.append(value)
-        elif letter == "w":
-            number = whole_number(value)
-            if number is None:
-                ctx.err(f"base64: invalid wrap size: '{value}'\n")
-                return 1
-            width = number
-        else:
-            decodes = decodes or letter in "dD"
+    args = _SYNTAX.parse(argv)
+    names, decodes = args.operands, "d" in args
+    width = whole_number(args.value("w", str(_LINE_CHARS)))
+    if width is None:
+        raise OptionError(f"invalid wrap size: '{args.value('w')}'")
     rest, column = b"", 0
     async for data in read_input(ctx, names, "base64"):
-        rest += b"".join(data.split()) if decodes else data
+        if decodes:
+            rest += _GARBAGE.sub(b"", data) if "i" in args else b"".join(data.split())
+        else:
+            rest += data
         end = len(rest) - len(rest) % (4 if decodes else 3)
         whole, rest = rest[:end], rest[end:]
         if not decodes:

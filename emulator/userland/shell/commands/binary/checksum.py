@@ -6,12 +6,18 @@ import hashlib
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import all_lines, parse_flags, read_input
+from podwire.emulator.userland.shell.input import all_lines, read_input
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax(
+    "b|binary t|text c|check s|status", missing="w z ignore-missing quiet strict tag warn zero"
+)
 
 
 async def checksum(ctx: ShellContext, argv: list[str]) -> int:
     """Print the checksum of each file, or of standard input."""
-    flags, names = parse_flags(argv, "bcsw")
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
     if "c" in flags:
         return await _check(ctx, argv[0], names, is_silent="s" in flags)
     status = 0
@@ -22,7 +28,7 @@ async def checksum(ctx: ShellContext, argv: list[str]) -> int:
         if ctx.status:
             status = 1
         else:
-            ctx.out(f"{digest.hexdigest()}  {name}\n")
+            ctx.out(f"{digest.hexdigest()} {'*' if 'b' in flags else ' '}{name}\n")
     return status
 
 

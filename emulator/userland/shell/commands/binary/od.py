@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.input import read_input, split_options
+from podwire.emulator.userland.shell.input import read_input
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -18,6 +19,14 @@ _NAMED: Final = {
 # The type that each single letter denotes.
 _SHORT: Final = {"b": "o1", "c": "c", "d": "u2", "o": "o2", "s": "d2", "x": "x2", "i": "d4"}
 _LINE: Final = 16
+_SYNTAXES: Final = {
+    "od": Syntax(
+        "A|address-radix= t|format= N|read-bytes= j|skip-bytes= v|output-duplicates b c d o s x i",
+        missing="a f l S w endian strings traditional width",
+    ),
+    "hexdump": Syntax("C v", missing="b c d e f n o s x"),
+    "xxd": Syntax("p", missing="a b c E e g i l o r s u", most=1),
+}
 
 
 def _character(data: bytes) -> str:
@@ -50,13 +59,11 @@ def _column(kind: str) -> tuple[int, Callable[[bytes], str]]:
 
 async def od(ctx: ShellContext, argv: list[str]) -> int:
     """Print the bytes in lines of 16."""
-    names: list[str] = []
     kinds: list[str] = []
     base, limit, skip, shows_all = "o", None, 0, False
-    for letter, value in split_options(argv, "AtNj"):
+    args = _SYNTAXES["od"].parse(argv)
+    for letter, value in args.options:
         match letter:
-            case "":
-                names.append(value)
             case "A":
                 base = value
             case "t":
@@ -68,10 +75,8 @@ async def od(ctx: ShellContext, argv: list[str]) -> int:
                 limit, skip = (number, skip) if letter == "N" else (limit, number)
             case "v":
                 shows_all = True
-            case _ if letter in _SHORT:
-                kinds.append(_SHORT[letter])
             case _:
-                raise UsageError(f"invalid option -- '{letter}'")
+                kinds.append(_SHORT[letter])
     columns = [_column(kind) for kind in kinds or ["o2"]]
     rest, offset, last, is_repeated = b"", 0, b"", False
 
@@ -88,7 +93,7 @@ async def od(ctx: ShellContext, argv: list[str]) -> int:
             items = [form(line[at : at + size]) for at in range(0, len(line), size)]
             ctx.out(head + "".join(items) + "\n")
 
-    async for data in read_input(ctx, names, "od"):
+    async for data in read_input(ctx, args.operands, "od"):
         skipped = min(skip, len(data))
         skip -= skipped
         offset += skipped
@@ -116,10 +121,10 @@ def _address(offset: int, base: str) -> str:
 
 async def _hexdump(ctx: ShellContext, argv: list[str]) -> int:
     """``hexdump -C`` and ``xxd``: numbers and text side by side."""
-    names = [word for word in argv[1:] if word[:1] != "-" or word == "-"]
-    is_plain = argv[0] == "xxd" and "-p" in argv
-    if argv[0] == "hexdump" and "-C" not in argv:
-        return await od(ctx, ["od", "-A", "x", "-t", "x2", *names])
+    args = _SYNTAXES[argv[0]].parse(argv)
+    names, is_plain = args.operands, "p" in args
+    if argv[0] == "hexdump" and "C" not in args:
+        return await od(ctx, ["od", "-vAx" if "v" in args else "-Ax", "-tx2", "--", *names])
     data = b"".join([part async for part in read_input(ctx, names, argv[0])])
     for at in range(0, len(data), _LINE):
         line = data[at : at + _LINE]

@@ -98,6 +98,9 @@ async def _one(ctx: ShellContext, argv: list[str], options: Options, *, first: b
             return EXIT_NO_ANSWER
         if answer.message.answer:
             break
+        if options.shows_search and not options.short and name != names[-1]:
+            ctx.out(greeting + "".join(f"{line}\n" for line in _lines(ctx, options, answer)))
+            greeting = ""
     assert answer is not None
     if options.short:
         _print_short(ctx, options, answer)

@@ -26,12 +26,13 @@ _SWITCHES: Final = (
     "edns", "time", "timeout", "tries", "retry", "bufsize", "dnssec", "do", "cdflag", "ignore",
     "identify", "multiline", "ttlid", "ttlunits", "class", "domain", "ndots", "qr",
 )  # fmt: skip
-# Without a visible effect here.
-_ACCEPTED: Final = (
-    "aaflag", "aaonly", "adflag", "badcookie", "besteffort", "coflag", "cookie", "crypto",
-    "ednsflags", "ednsnegotiation", "ednsopt", "expandaaaa", "expire", "fail", "idnin", "idnout",
-    "keepalive", "keepopen", "nsid", "onesoa", "opcode", "padding", "qid", "raflag", "rrcomments",
-    "showbadcookie", "split", "subnet", "tcflag", "unknownformat", "zflag",
+# Switches that cannot be changed here: only their default is accepted.
+_ALWAYS_ON: Final = ("badcookie", "besteffort", "crypto", "ednsnegotiation")
+_ALWAYS_OFF: Final = (
+    "aaflag", "aaonly", "adflag", "coflag", "cookie", "ednsflags", "ednsopt", "expandaaaa",
+    "expire", "fail", "idnin", "idnout", "keepalive", "keepopen", "nsid", "onesoa", "opcode",
+    "padding", "qid", "raflag", "rrcomments", "showbadcookie", "split", "subnet", "tcflag",
+    "unknownformat", "zflag",
 )  # fmt: skip
 _NOT_EMULATED: Final = (
     "dns64prefix", "header-only", "https", "http-plain", "nssearch", "tls", "trace", "yaml",
@@ -51,6 +52,7 @@ class Options:
     servers: tuple[str, ...] = ()
     short: bool = False
     search: bool = False
+    shows_search: bool = False
     identify: bool = False
     microseconds: bool = False
     # Print the question before it is sent.
@@ -104,11 +106,11 @@ def parse(words: list[str]) -> list[Options]:
                     current.settings.rdclass = class_of(value)
                 case "c":
                     common.warnings.append(f";; Warning, ignoring invalid class {value}")
-                case "u":
+                case "u" if not value:
                     common.microseconds = True
-                case "4" | "b" | "r" | "m":
+                case "4" | "r" if not value:
                     pass
-                case "f" | "k" | "y" | "6":
+                case "b" | "m" | "f" | "k" | "y" | "6":
                     raise NotEmulatedError(f"-{letter}")
                 case _:
                     raise UsageError(word)
@@ -144,7 +146,7 @@ def _switch(options: Options, text: str) -> None:
     name, _, value = text[1:].partition("=")
     on = not name.startswith("no")
     plain = name if on else name[2:]
-    known = (*_SWITCHES, *_ACCEPTED, *_NOT_EMULATED)
+    known = (*_SWITCHES, *sorted((*_ALWAYS_ON, *_ALWAYS_OFF)), *_NOT_EMULATED)
     switch = next((each for each in known if plain and each.startswith(plain)), "")
     style, settings = options.style, options.settings
     number = int(value) if value.isdigit() and len(value) < 6 else None
@@ -156,7 +158,7 @@ def _switch(options: Options, text: str) -> None:
         case "short":
             options.short = on
         case "search" | "defname" | "showsearch":
-            options.search = on
+            options.search, options.shows_search = on, on and switch == "showsearch"
         case "domain" if value:
             options.domain, options.search = value, True
         case "ndots" if number is not None:
@@ -194,7 +196,7 @@ def _switch(options: Options, text: str) -> None:
             style.ttl_units = style.has_ttl = on
         case "class":
             style.has_class = on
-        case _ if switch in _NOT_EMULATED:
+        case _ if switch in (*_NOT_EMULATED, *(_ALWAYS_OFF if on else _ALWAYS_ON)):
             raise NotEmulatedError(text)
-        case _ if switch not in _ACCEPTED:
+        case _ if switch not in (*_ALWAYS_ON, *_ALWAYS_OFF):
             raise UsageError(text)

@@ -9,24 +9,31 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import parse_hosts
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 USAGE: Final = "Usage: getent [OPTION...] database [key ...]\n"
 HINT: Final = "Try `getent --help' or `getent --usage' for more information.\n"
 EXIT_NOT_FOUND: Final = 2
 _FILES: Final = {"passwd": "/etc/passwd", "group": "/etc/group"}
+_SYNTAX: Final = Syntax(missing="i s no-idn service", status=64)
 
 
 async def getent(ctx: ShellContext, argv: list[str]) -> int:
     """Databases: hosts, ahosts, ahostsv4, passwd, group."""
-    if len(argv) < 2:
+    words = _SYNTAX.parse(argv).operands
+    if not words:
         ctx.err(f"getent: wrong number of arguments\n{HINT}")
         return 1
-    database, keys = argv[1], argv[2:]
+    database, *keys = words
     if database in _FILES:
         return _from_file(ctx, _FILES[database], keys)
+    if database in ("ahostsv6", "ethers", "networks", "protocols", "services", "shadow"):
+        raise not_emulated(f"the database {database}")
     if database not in ("hosts", "ahosts", "ahostsv4"):
         ctx.err(f"Unknown database: {database}\n{HINT}")
         return 1
+    if not keys:
+        raise not_emulated("listing all hosts")
     status = 0
     for key in keys:
         try:
@@ -44,7 +51,7 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     return status
 
 
-async def look_up(ctx: ShellContext, key: str) -> tuple[str, list[str]]:
+async def look_up(ctx: ShellContext, key: str, server: str = "") -> tuple[str, list[str]]:
     """The canonical name and the addresses, as programs get them; raises socket.gaierror."""
     from podwire.emulator.userland.dns.queries import find, name_of
 
@@ -56,6 +63,8 @@ async def look_up(ctx: ShellContext, key: str) -> tuple[str, list[str]]:
 
     hosts = parse_hosts(read("/etc/hosts"))
     config = read("/etc/resolv.conf")
+    if server:
+        config = f"nameserver {server}\n" + config.replace("nameserver", "#")
     try:
         address = format_ip(parse_ip(key))
     except UsageError:

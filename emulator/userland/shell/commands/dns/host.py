@@ -27,12 +27,15 @@ from podwire.emulator.userland.shell.commands.dns.query import (
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import ResolveError
+from podwire.emulator.userland.shell.options import Syntax, UnknownOptionError
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.dns.query import QueryResult
 
 VERSION: Final = "9.18.49"
-_TAKE_VALUE: Final = "tcpWRNm"
+_SYNTAX: Final = Syntax(
+    "t= c= p= W= R= N= a A v d r T w 4 U", missing="6 C i l m s", most=2, status=2
+)
 _FOR_EVER_S: Final = 86400.0
 USAGE: Final = """\
 Usage: host [-aCdilrTvVw] [-c class] [-N ndots] [-t type] [-W time]
@@ -69,54 +72,41 @@ def _parse(argv: list[str]) -> _Arguments:
         False,
         None,
     )
-    positional: list[str] = []
-    words = argv[1:]
-    while words:
-        word = words.pop(0)
-        if not word.startswith("-") or word == "-":
-            positional.append(word)
-            continue
-        letters = word[1:]
-        while letters:
-            letter, letters = letters[0], letters[1:]
-            if letter in _TAKE_VALUE:
-                if not (value := letters or (words.pop(0) if words else "")):
-                    raise ValueError(word)
-                letters = ""
-            match letter:
-                case "t":
-                    kind = type_of(value)
-                    if not kind:
-                        raise UsageError(f"invalid type: {value}\n")
-                case "c":
-                    settings.rdclass = class_of(value)
-                    if not settings.rdclass:
-                        raise UsageError(f"invalid class: {value}")
-                case "p":
-                    settings.port = int(value)
-                case "W":
-                    settings.timeout_s = float(max(int(value), 1))
-                case "R":
-                    settings.tries = max(int(value), 1) + 1
-                case "N":
-                    ndots = int(value)
-                case "a" | "A":
-                    verbose, kind = True, int(ANY)
-                case "v" | "d":
-                    verbose = True
-                case "r":
-                    settings.recurse = False
-                case "T":
-                    settings.tcp = True
-                case "w":
-                    settings.timeout_s = _FOR_EVER_S
-                case "4" | "s" | "U" | "m":
-                    pass
-                case "C" | "l" | "i" | "6":
-                    raise UsageError(f"-{letter} is not emulated")
-                case _:
-                    raise ValueError(word)
-    return _Arguments(settings, kind, verbose, ndots, positional)
+    try:
+        args = _SYNTAX.parse(argv)
+    except UnknownOptionError as error:
+        raise ValueError(error.word) from None
+    for letter, value in args.options:
+        match letter:
+            case "t":
+                kind = type_of(value)
+                if not kind:
+                    raise UsageError(f"invalid type: {value}\n")
+            case "c":
+                settings.rdclass = class_of(value)
+                if not settings.rdclass:
+                    raise UsageError(f"invalid class: {value}")
+            case "p":
+                settings.port = int(value)
+            case "W":
+                settings.timeout_s = float(max(int(value), 1))
+            case "R":
+                settings.tries = max(int(value), 1) + 1
+            case "N":
+                ndots = int(value)
+            case "a" | "A":
+                verbose, kind = True, int(ANY)
+            case "v" | "d":
+                verbose = True
+            case "r":
+                settings.recurse = False
+            case "T":
+                settings.tcp = True
+            case "w":
+                settings.timeout_s = _FOR_EVER_S
+            case "U":
+                settings.tcp = False
+    return _Arguments(settings, kind, verbose, ndots, args.operands)
 
 
 async def host(ctx: ShellContext, argv: list[str]) -> int:

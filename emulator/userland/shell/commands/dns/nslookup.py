@@ -20,6 +20,7 @@ from podwire.emulator.userland.shell.commands.dns.query import (
 )
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.names import ResolveError
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from dns.rrset import RRset
@@ -74,7 +75,9 @@ def _set(settings: QuerySettings, word: str) -> int:
             settings.tcp = name == "vc"
         case "recurse" | "norecurse" | "rec" | "norec":
             settings.recurse = not name.startswith("no")
-        case "debug" | "nodebug" | "d2" | "nod2" | "search" | "nosearch" | "fail" | "nofail":
+        case "debug" | "d2" | "nosearch" | "fail" | "domain" | "ndots" | "all":
+            raise not_emulated(f"-{name}")
+        case "nodebug" | "nod2" | "search" | "nofail":
             pass
         case _:
             raise _WrongOptionError(f"*** Invalid option: {name}")
@@ -97,7 +100,7 @@ async def nslookup(ctx: ShellContext, argv: list[str]) -> int:
                 ctx.err(BUSYBOX_USAGE)
                 return 1
             ctx.out(f"{error}\n")
-    if not positional:
+    if not 1 <= len(positional) <= 2:
         ctx.err(BUSYBOX_USAGE if busybox else USAGE)
         return 1
     server = positional[1] if len(positional) > 1 else ""

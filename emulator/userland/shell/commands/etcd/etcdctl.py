@@ -6,11 +6,11 @@ slashes in keys.
 
 from __future__ import annotations
 
-import getopt
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
+from podwire.emulator.userland.shell.options import Syntax, UnknownOptionError, not_emulated
 from podwire.etcd.client import Code, EtcdClient, EtcdError, KeyValue
 
 if TYPE_CHECKING:
@@ -23,21 +23,44 @@ DEFAULT_ENDPOINT: Final = "http://127.0.0.1:2379"
 TIMEOUT_S: Final = 5.0
 # The exit codes of the second version.
 _NOT_FOUND, _BAD = 4, 1
-_LONG: Final = [
-    "endpoints=", "endpoint=", "prefix", "keys-only", "print-value-only", "from-key", "limit=",
-    "lease=", "recursive", "ttl=", "keys", "write-out=", "sort", "dir", "quorum",
-]  # fmt: skip
+_SYNTAX: Final = Syntax(
+    "endpoints|endpoint= prefix keys-only print-value-only from-key limit= lease= "
+    "recursive|r ttl= keys write-out|w= sort p quorum",
+    missing="C o cacert cert cluster count-only dir key order prev-kv rev sort-by user",
+)
+# Keys are always sorted and read from the leader.
+_GLOBAL: Final = ("endpoints", "write-out", "sort", "quorum")
+# The limit of operands and the options of the commands that have any.
+_OLD_ARGUMENTS: Final = {
+    "ls": (1, "recursive p"),
+    "get": (1, ""),
+    "set": (2, "ttl"),
+    "update": (2, "ttl"),
+    "mk": (2, "ttl"),
+    "rm": (1, "recursive"),
+}
+_NEW_ARGUMENTS: Final = {
+    "get": (2, "prefix from-key limit keys-only print-value-only"),
+    "put": (2, "lease"),
+    "del": (1, "prefix"),
+    "watch": (1, "prefix"),
+    "lease timetolive": (1, "keys"),
+}
 
 
 async def etcdctl(ctx: ShellContext, argv: list[str]) -> int:
     """Run one command against the endpoint of ``--endpoints`` or ETCDCTL_ENDPOINTS."""
     try:
-        found, words = getopt.gnu_getopt(argv[1:], "rpw:", _LONG)
-    except getopt.GetoptError as error:
-        ctx.err(f"Error: unknown flag: {error.opt}\n")
+        args = _SYNTAX.parse(argv)
+    except UnknownOptionError as error:
+        ctx.err(f"Error: unknown flag: {error.word.lstrip('-')}\n")
         return _BAD
-    options = {name.lstrip("-"): value for name, value in found}
-    endpoint = options.get("endpoints") or options.get("endpoint")
+    options, words = dict(args.options), args.operands
+    for number in ("limit", "ttl"):
+        args.number(number, 0)
+    if args.value("write-out", "simple") != "simple":
+        raise not_emulated(f"--write-out={args.value('write-out')}")
+    endpoint = options.get("endpoints")
     endpoint = endpoint or ctx.env.get("ETCDCTL_ENDPOINTS") or DEFAULT_ENDPOINT
     options["endpoints"] = endpoint
     is_old = ctx.env.get("ETCDCTL_API", ctx.tools.etcdctl_api) == "2"
@@ -48,6 +71,11 @@ async def etcdctl(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"No help topic for '{name}'\n" if name else f"COMMANDS:\n{shown}")
         return _BAD
     rest = words[len(name.split()) :]
+    most, allowed = (_OLD_ARGUMENTS if is_old else _NEW_ARGUMENTS).get(name, (0, ""))
+    if others := args.flags - {*_GLOBAL, *allowed.split()}:
+        raise UsageError(f"'{name}' has no option '{min(others)}'")
+    if len(rest) > most:
+        raise not_emulated(f"the operand '{rest[most]}' of '{name}'")
     async with EtcdClient(endpoint.split(","), timeout_s=TIMEOUT_S, network=ctx.network) as client:
         try:
             return await commands[name](ctx, client, options, rest)
@@ -82,7 +110,7 @@ async def _ls(ctx: ShellContext, client: EtcdClient, options: Options, words: li
     shown: dict[str, None] = {}
     for key in keys:
         parts = key[len(start) :].split("/")
-        depth = len(parts) if {"r", "recursive"} & {*options} else 1
+        depth = len(parts) if "recursive" in options else 1
         for length in range(1, depth + 1):
             slash = "/" if "p" in options and length < len(parts) else ""
             shown[start + "/".join(parts[:length]) + slash] = None
@@ -135,7 +163,7 @@ async def _make(ctx: ShellContext, client: EtcdClient, options: Options, words: 
 async def _rm(ctx: ShellContext, client: EtcdClient, options: Options, words: list[str]) -> int:
     _need(words, 1, "Key")
     key = "/" + words[0].strip("/")
-    if {"r", "recursive"} & {*options}:
+    if "recursive" in options:
         deleted = (await client.delete(f"{key}/".encode(), prefix=True)).deleted
     elif await _below(client, f"{key}/"):
         ctx.err(f"Error:  102: Not a file ({key})\n")

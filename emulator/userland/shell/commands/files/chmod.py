@@ -6,10 +6,17 @@ import re
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.users import numbers
 
 _CLAUSE: Final = re.compile(r"([ugoa]*)([-+=])([rwxX]*)")
 _SHIFTS: Final = {"u": 6, "g": 3, "o": 0}
+# There are no links (-h).
+_SYNTAX: Final = Syntax(
+    "R|recursive f|silent|quiet h|no-dereference",
+    missing="c H L P v changes dereference from no-preserve-root preserve-root reference verbose",
+    least=2,
+)
 
 
 def changed(mode: int, text: str, *, is_dir: bool) -> int | None:
@@ -34,11 +41,12 @@ def changed(mode: int, text: str, *, is_dir: bool) -> int | None:
 
 async def chmod(ctx: ShellContext, argv: list[str]) -> int:
     """Change permissions, or who owns files."""
-    options = [word for word in argv[1:] if word in ("-R", "-v", "-f", "--")]
-    words = [word for word in argv[1:] if word not in options]
-    if len(words) < 2:
-        ctx.err(f"{argv[0]}: missing operand\n")
-        return 1
+    # A mode such as -x is not an option.
+    is_chmod = argv[0] == "chmod"
+    args = _SYNTAX.parse(
+        [f"a{word}" if is_chmod and re.fullmatch("-[rwxX]+(,.*)?", word) else word for word in argv]
+    )
+    options, words = [f"-{name}" for name in args.flags], args.operands
     status = 0
     for name in words[1:]:
         problem = ""
@@ -50,7 +58,7 @@ async def chmod(ctx: ShellContext, argv: list[str]) -> int:
             group = argv[0] == "chgrp"
             problem = _give(ctx, name, f":{words[0]}" if group else words[0], options)
         if problem:
-            ctx.err(f"{argv[0]}: {problem}\n")
+            ctx.err("" if "f" in args else f"{argv[0]}: {problem}\n")
             status = 1
     return status
 

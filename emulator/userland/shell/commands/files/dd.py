@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.input import PART_BYTES, FileReader, parse_size
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
@@ -16,6 +17,13 @@ _DECIMAL: Final = (" B", " kB", " MB", " GB")
 _BINARY: Final = (" B", " KiB", " MiB", " GiB")
 _BUSYBOX: Final = ("B", "KB", "MB", "GB")
 _WORDS: Final = {"if": "", "of": "", "conv": "", "status": "", "iflag": "", "oflag": ""}
+# Writes are always synchronous, and reads fill whole blocks.
+_VALUES: Final = {
+    "conv": ("notrunc", "fsync", "fdatasync"),
+    "status": ("none", "progress"),
+    "iflag": ("fullblock", "direct"),
+    "oflag": ("direct", "sync", "dsync"),
+}
 
 
 async def dd(ctx: ShellContext, argv: list[str]) -> int:
@@ -29,6 +37,8 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
                 raise UsageError(f"invalid number: '{value}'")
             sizes[name] = number
         elif name in words:
+            if name in _VALUES and not {*value.split(",")} <= {*_VALUES[name]}:
+                raise not_emulated(word)
             words[name] = value
         else:
             raise UsageError(f"unrecognized operand '{word}'")

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.input import PART_BYTES, file_parts, read_input
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -15,13 +16,20 @@ if TYPE_CHECKING:
 # zlib's number for gzip's format, and how such data begins.
 FORMAT: Final = 31
 MAGIC: Final = b"\x1f\x8b"
-_FLAGS: Final = frozenset("cdfknqt123456789")
+# Existing files are always replaced (-f), and no name is stored (-n).
+_SYNTAX: Final = Syntax(
+    "c|stdout d|decompress f|force k|keep n|no-name q|quiet 1|fast 2 3 4 5 6 7 8 9|best",
+    missing="h L l N r S t V v license list name recursive rsyncable suffix synchronous test "
+    "verbose",
+)
 
 
-async def repacked(parts: AsyncIterator[bytes], *, unpacks: bool) -> AsyncIterator[bytes]:
+async def repacked(
+    parts: AsyncIterator[bytes], *, unpacks: bool, level: int = 6
+) -> AsyncIterator[bytes]:
     """The data packed or unpacked; UsageError if it is not in gzip's format."""
     if not unpacks:
-        packer = zlib.compressobj(wbits=FORMAT)
+        packer = zlib.compressobj(level, wbits=FORMAT)
         async for data in parts:
             yield packer.compress(data)
         yield packer.flush()
@@ -41,16 +49,15 @@ async def repacked(parts: AsyncIterator[bytes], *, unpacks: bool) -> AsyncIterat
 
 async def gzip(ctx: ShellContext, argv: list[str]) -> int:
     """Pack or unpack files in place, or standard input to standard output."""
-    letters = "".join(word[1:] for word in argv[1:] if word.startswith("-") and word != "-")
-    if not {*letters} <= _FLAGS:
-        raise UsageError(f"unrecognized option: {min({*letters} - _FLAGS)}")
-    names = [word for word in argv[1:] if not word.startswith("-") or word == "-"]
+    args = _SYNTAX.parse(argv)
+    letters, names = args.flags, args.operands
+    level = int(["6", *(name for name, _ in args.options if name.isdigit())][-1])
     unpacks = argv[0] in ("gunzip", "zcat") or "d" in letters
     shows = argv[0] == "zcat" or "c" in letters
     status = 0
     for name in names or ["-"]:
         try:
-            await _one(ctx, name, unpacks=unpacks, shows=shows, keeps="k" in letters)
+            await _one(ctx, name, unpacks=unpacks, shows=shows, keeps="k" in letters, level=level)
         except BrokenPipeError:
             raise
         except (OSError, UsageError) as error:
@@ -60,7 +67,9 @@ async def gzip(ctx: ShellContext, argv: list[str]) -> int:
     return status
 
 
-async def _one(ctx: ShellContext, name: str, *, unpacks: bool, shows: bool, keeps: bool) -> None:
+async def _one(
+    ctx: ShellContext, name: str, *, unpacks: bool, shows: bool, keeps: bool, level: int
+) -> None:
     write: Callable[[bytes], None] = ctx.stdout.write
     if name == "-":
         parts = read_input(ctx, (), "gzip")
@@ -77,7 +86,7 @@ async def _one(ctx: ShellContext, name: str, *, unpacks: bool, shows: bool, keep
                 ctx.files.write(target, data, append=True)
 
             ctx.files.write(target, b"")
-    async for data in repacked(parts, unpacks=unpacks):
+    async for data in repacked(parts, unpacks=unpacks, level=level):
         write(data)
         if name == "-" or shows:
             await ctx.stdout.drain()

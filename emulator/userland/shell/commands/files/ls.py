@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.userland.shell.commands.files.common import mode_text
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.input import parse_flags
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 from podwire.emulator.userland.shell.users import names as names_of
 
 if TYPE_CHECKING:
@@ -19,6 +19,18 @@ if TYPE_CHECKING:
 BLOCK_BYTES: Final = 4096
 # Older files show their year instead of the time of day.
 _RECENT_S: Final = 182.5 * 86400
+# There are no links to follow (-L).
+_SYNTAX: Final = Syntax(
+    "l a|all 1 h|human-readable d|directory A|almost-all t r|reverse R|recursive S "
+    "F|classify p n|numeric-uid-gid L|dereference color=?",
+    missing="B b C c D f G g H I i k m N o Q q s T U u v w X x Z author block-size context "
+    "dereference-command-line dereference-command-line-symlink-to-dir dired escape "
+    "file-type format full-time group-directories-first hide hide-control-chars "
+    "hyperlink ignore ignore-backups indicator-style inode kibibytes literal no-group "
+    "quote-name quoting-style show-control-chars si size sort tabsize time time-style "
+    "width zero",
+    status=2,
+)
 
 
 class _Entry(NamedTuple):
@@ -33,9 +45,10 @@ class _Entry(NamedTuple):
 
 async def ls(ctx: ShellContext, argv: list[str]) -> int:
     """List directories and files."""
-    # Options may also come last.
-    words = sorted(argv[1:], key=lambda word: not word.startswith("-") or word == "-")
-    flags, names = parse_flags([argv[0], *words], "la1hdAtrRSFpnC")
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
+    if args.value("color", "never") not in ("never", "auto"):
+        raise not_emulated("--color=always", 2)
     status = 0
     files: list[_Entry] = []
     folders: list[_Entry] = []

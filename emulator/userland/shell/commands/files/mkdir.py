@@ -4,13 +4,31 @@ from __future__ import annotations
 
 from typing import Final
 
+from podwire.emulator.userland.shell.commands.files.chmod import changed
 from podwire.emulator.userland.shell.commands.files.common import for_each_file
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import OptionError, Syntax
+
+_SYNTAX: Final = Syntax("p|parents v|verbose m|mode=", missing="Z context", least=1)
 
 
 async def mkdir(ctx: ShellContext, argv: list[str]) -> int:
     """Create directories; -p creates missing parents."""
-    return for_each_file(ctx, argv, lambda path, flags: _make_dir(ctx, path, parents="p" in flags))
+    args = _SYNTAX.parse(argv)
+    mode = changed(0o777, args.value("m", "755"), is_dir=True)
+    if mode is None:
+        raise OptionError(f"invalid mode '{args.value('m')}'")
+
+    def create(name: str) -> None:
+        path = ctx.path(name)
+        is_new = not ctx.files.exists(path)
+        _make_dir(ctx, path, parents="p" in args)
+        if is_new and "m" in args:
+            ctx.files.set_mode(path, mode)
+        if is_new and "v" in args:
+            ctx.out(f"mkdir: created directory '{name}'\n")
+
+    return for_each_file(ctx, argv[0], args.operands, create)
 
 
 def _make_dir(ctx: ShellContext, path: str, *, parents: bool) -> None:

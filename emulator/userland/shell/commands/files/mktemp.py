@@ -7,26 +7,17 @@ import string
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.input import split_options
+from podwire.emulator.userland.shell.options import Syntax
 
 _LETTERS: Final = string.ascii_letters + string.digits
+_SYNTAX: Final = Syntax("p|tmpdir= d|directory u|dry-run t", missing="q quiet suffix", most=1)
 
 
 async def mktemp(ctx: ShellContext, argv: list[str]) -> int:
     """Create a file, or with -d a directory, with a new name, and print it."""
-    template, directory, is_dir, only_name = "", "", False, False
-    for letter, value in split_options(argv, "p"):
-        match letter:
-            case "":
-                template = value
-            case "p":
-                directory = value
-            case "d":
-                is_dir = True
-            case "u":
-                only_name = True
-            case "t":
-                directory = "/tmp"
+    args = _SYNTAX.parse(argv)
+    template, is_dir, only_name = "".join(args.operands), "d" in args, "u" in args
+    directory = args.value("p", ctx.env.get("TMPDIR", "/tmp") if "t" in args else "")
     if not template:
         template, directory = "tmp.XXXXXX", directory or ctx.env.get("TMPDIR", "/tmp")
     stem = template.rstrip("X")
@@ -39,7 +30,7 @@ async def mktemp(ctx: ShellContext, argv: list[str]) -> int:
         if not ctx.files.exists(ctx.path(path)):
             break
     try:
-        if is_dir:
+        if is_dir and not only_name:
             ctx.files.make_dir(ctx.path(path))
         elif not only_name:
             ctx.files.write(ctx.path(path), b"")

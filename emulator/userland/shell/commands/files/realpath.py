@@ -6,30 +6,32 @@ import posixpath
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax
 
-# What makes readlink behave as realpath; ``-m`` also takes paths that do not exist.
-_FOLLOW: Final = ("-f", "-e", "-m", "--canonicalize")
-_QUIET: Final = ("-q", "-s", "-n", "-z")
+# -f, -e and -m make readlink behave as realpath; -m also takes paths that do not exist.
+_SYNTAX: Final = Syntax(
+    "f|canonicalize e|canonicalize-existing m|canonicalize-missing q|quiet s n|no-newline z|zero",
+    missing="L P v relative-base relative-to",
+    least=1,
+)
 
 
 async def realpath(ctx: ShellContext, argv: list[str]) -> int:
     """Print the absolute path of each file."""
-    flags = {word for word in argv[1:] if word.startswith("-")}
-    names = [word for word in argv[1:] if not word.startswith("-")]
-    if not names or flags - {*_FOLLOW, *_QUIET}:
-        ctx.err(f"{argv[0]}: missing operand\n" if not names else f"{argv[0]}: invalid option\n")
-        return 1
-    if argv[0] == "readlink" and flags.isdisjoint(_FOLLOW):
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
+    end = "\0" if "z" in flags else "" if "n" in flags else "\n"
+    if argv[0] == "readlink" and flags.isdisjoint("fem"):
         return 1  # none of them is a link
-    is_strict = "-e" in flags or (argv[0] == "realpath" and ctx.style == "busybox")
+    is_strict = "e" in flags or (argv[0] == "realpath" and ctx.style == "busybox")
     status = 0
     for name in names:
         path = posixpath.normpath(ctx.path(name))
         needed = path if is_strict else posixpath.dirname(path)
-        if "-m" in flags or ctx.files.exists(needed):
-            ctx.out(f"{path}\n")
+        if "m" in flags or ctx.files.exists(needed):
+            ctx.out(path + end)
             continue
-        if argv[0] == "realpath":
+        if argv[0] == "realpath" and "q" not in flags:
             ctx.err(f"realpath: {name}: No such file or directory\n")
         status = 1
     return status

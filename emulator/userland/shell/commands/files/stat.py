@@ -5,33 +5,42 @@ from __future__ import annotations
 import datetime
 import posixpath
 import re
+import sys
 from typing import Final
 
 from podwire.emulator.userland.shell.commands.files.common import mode_text
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import split_options
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.users import names
 
 BLOCK: Final = 4096
+# There are no links to follow (-L).
+_SYNTAXES: Final = {
+    "stat": Syntax("c= L|dereference", missing="f t cached file-system printf terse", least=1),
+    "du": Syntax(
+        "s|summarize h|human-readable k d|max-depth=",
+        missing="0 a B b c D H L l m P S t X x all apparent-size block-size bytes count-links "
+        "dereference dereference-args exclude exclude-from files0-from inodes "
+        "no-dereference null one-file-system separate-dirs si threshold time time-style "
+        "total",
+    ),
+}
 
 
 async def stat(ctx: ShellContext, argv: list[str]) -> int:
     """Describe files, or with ``du`` report their disk usage."""
-    options, names = dict[str, str](), list[str]()
-    for letter, value in split_options(argv, "c" if argv[0] == "stat" else "d"):
-        if letter:
-            options[letter] = value
-        else:
-            names.append(value)
+    args = _SYNTAXES[argv[0]].parse(argv)
+    options, names = dict(args.options), args.operands
+    depth = 0 if "s" in args else args.number("d", sys.maxsize)
     status = 0
-    for name in names or ([] if argv[0] == "stat" else ["."]):
+    for name in names or ["."]:
         path = ctx.path(name)
         if not ctx.files.exists(path):
             text = "cannot stat" if argv[0] == "stat" else "cannot access"
             ctx.err(f"{argv[0]}: {text} '{name}': No such file or directory\n")
             status = 1
         elif argv[0] == "du":
-            _print_use(ctx, name, options)
+            _print_use(ctx, name, options, depth)
         elif "c" in options:
             fields = re.split(r"%([a-zA-Z%])", options["c"])
             fields[1::2] = [_field(ctx, name, letter) for letter in fields[1::2]]
@@ -79,7 +88,7 @@ def _field(ctx: ShellContext, name: str, letter: str) -> str:
     return fields.get(letter, "?")
 
 
-def _print_use(ctx: ShellContext, name: str, options: dict[str, str]) -> None:
+def _print_use(ctx: ShellContext, name: str, options: dict[str, str], depth: int) -> None:
     """``du``: each folder and what is below it, in KiB."""
 
     def shown(size: int) -> str:
@@ -88,19 +97,19 @@ def _print_use(ctx: ShellContext, name: str, options: dict[str, str]) -> None:
         unit = next(unit for unit in range(4) if size < 1024 ** (unit + 1) or unit == 3)
         return f"{size / 1024**unit:.1f}{'BKMG'[unit]}"
 
-    def add(path: str) -> int:
+    def add(path: str, level: int) -> int:
         if not ctx.files.is_dir(ctx.path(path)):
             return -(-ctx.files.size(ctx.path(path)) // BLOCK) * BLOCK
         total = BLOCK
         for entry in ctx.files.listdir(ctx.path(path)):
             inner = posixpath.join(path, entry)
-            size = add(inner)
+            size = add(inner, level + 1)
             total += size
-            if ctx.files.is_dir(ctx.path(inner)) and "s" not in options:
+            if ctx.files.is_dir(ctx.path(inner)) and level < depth:
                 ctx.out(f"{shown(size)}\t{inner}\n")
         return total
 
-    ctx.out(f"{shown(add(name))}\t{name}\n")
+    ctx.out(f"{shown(add(name, 0))}\t{name}\n")
 
 
 COMMAND: Final = Command(stat, usage="stat [-c FORMAT] FILE...")

@@ -6,15 +6,19 @@ import posixpath
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 # An editor gets the file whole, through the control socket.
 MAX_EDITED_BYTES: Final = 4 * 1024 * 1024
+_SYNTAX: Final = Syntax(missing="b c d n O o R r u w")
 
 
 async def edit(ctx: ShellContext, argv: list[str]) -> int:
     """Edit each file; one that does not exist is made when it is saved."""
     program = argv[0]
-    names = [word for word in argv[1:] if not word.startswith(("-", "+"))]
+    names = _SYNTAX.parse(argv).operands
+    if any(name.startswith("+") for name in names):
+        raise not_emulated("+COMMAND")
     if ctx.edit is None:
         ctx.err(f"{program}: requires a terminal; use 'podwire shell'\n")
         return 1

@@ -23,8 +23,8 @@ from podwire.emulator.userland.shell.http import (
     ShortBodyError,
     Url,
 )
-from podwire.emulator.userland.shell.input import split_options
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -62,6 +62,11 @@ Options are:
     -l              Accept variable document length (use this for dynamic pages)
     -r              Don't exit on socket receive errors.
 """
+_SYNTAX: Final = Syntax(
+    "n= c= t= s= p= T= H= C= m= i k q l r",
+    missing="A B b d E e f g P S u V v w X x y Z z",
+    status=22,
+)
 
 
 class _Times(NamedTuple):
@@ -134,11 +139,10 @@ async def _parse(ctx: ShellContext, argv: list[str]) -> _Run:
     """The command line; raises ValueError, OSError for the file of -p, or ResolveError."""
     letters: dict[str, str] = {}
     headers: list[tuple[str, str]] = []
-    operands: list[str] = []
-    for letter, value in split_options(argv, "nctspTHCmAgeXPbBxyzvuZf"):
-        if not letter:
-            operands.append(value)
-        elif letter in "HC":
+    args = _SYNTAX.parse(argv)
+    operands = args.operands
+    for letter, value in args.options:
+        if letter in "HC":
             name, _, text = value.partition(":") if letter == "H" else ("Cookie", "", value)
             headers.append((name.strip(), text.strip()))
         else:

@@ -13,8 +13,8 @@ from podwire.emulator.userland.shell.context import (
     whole_number,
 )
 from podwire.emulator.userland.shell.http import BadReplyError, EmptyReplyError, Exchange, Url
-from podwire.emulator.userland.shell.input import split_options
 from podwire.emulator.userland.shell.names import ResolveError, resolve
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.http import Head
@@ -23,8 +23,12 @@ INTERVAL_S: Final = 1.0
 TIMEOUT_S: Final = 30.0
 # The exit status if no request was answered.
 NO_ANSWER: Final = 127
-_LONG: Final = {"--count": "-c", "--interval": "-i", "--url": "-g", "--hostname": "-h",
-                "--port": "-p", "--timeout": "-t", "--flood": "-f"}  # fmt: skip
+_SYNTAX: Final = Syntax(
+    "c|count= i|interval= g|url= h|hostname= p|port= t|timeout= f|flood G|get-request "
+    "s|show-statuscodes",
+    missing="a B b I K l m n o Q q R r S v x Y",
+    most=1,
+)
 
 
 class _Wanted(NamedTuple):
@@ -77,16 +81,10 @@ async def httping(ctx: ShellContext, argv: list[str]) -> int:
 
 def _parse(argv: list[str]) -> _Wanted | None:
     """The command line, None if it is wrong."""
-    words = [f"{_LONG[word.partition('=')[0]]}{word.partition('=')[2]}"
-             if word.partition("=")[0] in _LONG else word for word in argv[1:]]  # fmt: skip
-    letters = dict[str, str]()
-    host = ""
-    for letter, value in split_options(["httping", *words], "cigptIRh"):
-        if letter:
-            letters[letter] = value
-        else:
-            host = value
-    host = letters.get("g") or letters.get("h") or host
+    args = _SYNTAX.parse(argv)
+    letters = dict(args.options)
+    hosts = [*args.values("g"), *args.values("h"), *args.operands]
+    host = hosts[0] if len(hosts) == 1 else ""
     count = whole_number(letters["c"]) if "c" in letters else None
     seconds = [parse_seconds(letters.get(letter, str(default)))
                for letter, default in (("i", INTERVAL_S), ("t", TIMEOUT_S))]  # fmt: skip

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Final
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.http.wget_busybox import busybox_wget
 from podwire.emulator.userland.shell.commands.http.wget_gnu import gnu_wget
 from podwire.emulator.userland.shell.commands.http.wget_options import parse_options
-from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.context import Buffer, Command, ShellContext
+from podwire.emulator.userland.shell.options import UnknownOptionError
 
 GNU_USAGE = """wget: missing URL
 Usage: wget [OPTION]... [URL]...
@@ -44,19 +45,24 @@ async def wget(ctx: ShellContext, argv: list[str]) -> int:
     busybox = ctx.style == "busybox"
     try:
         options = parse_options(argv)
-    except UsageError as error:
+    except UnknownOptionError as error:
         if busybox:
-            ctx.err(f"wget: unrecognized option: {str(error).lstrip('-')}\n{BUSYBOX_USAGE}")
+            ctx.err(f"wget: unrecognized option: {error.word.lstrip('-')}\n{BUSYBOX_USAGE}")
             return 1
-        ctx.err(f"wget: unrecognized option '{error}'\n" + GNU_USAGE.partition("\n")[2])
+        ctx.err(f"wget: {error}\n" + GNU_USAGE.partition("\n")[2])
         return 2
     if not options.urls:
         ctx.err(COMMAND.usage_for(ctx))
         return 1
     status = 0
-    for url in options.urls:
-        if (code := await (busybox_wget if busybox else gnu_wget)(ctx, options, url)) != 0:
-            status = code
+    log = Buffer()
+    inner = ctx.redirected(stderr=log) if options.log_file else ctx
+    for index, url in enumerate(options.urls):
+        if index:
+            await asyncio.sleep(options.wait_s)
+        status = await (busybox_wget if busybox else gnu_wget)(inner, options, url) or status
+    if options.log_file:
+        ctx.files.write(ctx.path(options.log_file), bytes(log.data))
     return status
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     MAX_REDIRECTS,
     FailureError,
+    check_resume,
     file_name,
     parse_url,
     save,
@@ -81,10 +82,11 @@ async def _busybox_save(
         log("remote file exists\n")
         return
     name = options.output or file_name(url, options)
+    check_resume(ctx, options, name)
     if name != "-" and not options.output and ctx.files.exists(ctx.path(name)):
         raise FailureError(1, f"can't open '{name}': File exists")
     log("writing to stdout\n" if name == "-" else f"saving to '{name}'\n")
-    size = await save(ctx, exchange, method, head, name)
+    size = await save(ctx, options, exchange, method, head, name)
     shown = posixpath.basename(name) or name
     log(f"{shown:<20} 100% |{'*' * 32}| {size:5d}  0:00:00 ETA\n")
     log("written to stdout\n" if name == "-" else f"'{name}' saved\n")

@@ -11,6 +11,7 @@ from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     GNU_TIMEOUT_S,
     MAX_REDIRECTS,
     FailureError,
+    check_resume,
     file_name,
     parse_url,
     save,
@@ -37,7 +38,7 @@ def _stamp(ctx: ShellContext) -> str:
 
 async def gnu_wget(ctx: ShellContext, options: Options, text: str) -> int:
     """Retrieve a URL, with retries after timeouts; returns the exit status."""
-    log = (lambda line: None) if options.quiet else ctx.err
+    log = (lambda line: None) if options.quiet or options.terse else ctx.err
     shown = text if "://" in text else f"http://{text}"
     if shown.count("/") < 3:
         shown += "/"
@@ -48,6 +49,7 @@ async def gnu_wget(ctx: ShellContext, options: Options, text: str) -> int:
             await _gnu_once(ctx, options, shown, log)
         except FailureError as error:
             log(f"{error}\n")
+            _log_terse(ctx, options, f"{shown}:\n{str(error).rstrip()}")
             if not error.retry:
                 return error.code
             log("Retrying.\n\n" if attempt < options.tries else "Giving up.\n\n")
@@ -121,21 +123,31 @@ async def _gnu_save(
     size = whole_number(length)
     known = f"{length}{_human(size)}" if size is not None else "unspecified"
     log(f"Length: {known} [{kind}]\n" if kind else f"Length: {known}\n")
+    shown = f"http://{url.authority}{url.target}"
     if options.spider:
         log("Remote file exists.\n\n")
+        _log_terse(ctx, options, f"{_stamp(ctx)} URL: {shown} {head.status} {head.reason}")
         return
     name = options.output or file_name(url, options)
+    check_resume(ctx, options, name)
     to_stdout = name == "-"
     if not options.output:
         name = _unused_name(ctx, name)
     log(f"Saving to: ‘{'STDOUT' if to_stdout else name}’\n\n")
     began = ctx.clock.monotonic()
-    saved = await save(ctx, exchange, method, head, name)
+    saved = await save(ctx, options, exchange, method, head, name)
     took = max(ctx.clock.monotonic() - began, 1e-6)
     log(_dots(saved, took))
     done = "written to stdout" if to_stdout else f"‘{name}’ saved"
     total = f"{saved}/{length}" if size is not None else str(saved)
     log(f"{_stamp(ctx)} ({_rate(saved / took)}) - {done} [{total}]\n\n")
+    _log_terse(ctx, options, f'{_stamp(ctx)} URL:{shown} [{total}] -> "{name}" [1]')
+
+
+def _log_terse(ctx: ShellContext, options: Options, line: str) -> None:
+    """Print a line of --no-verbose."""
+    if options.terse and not options.quiet:
+        ctx.err(f"{line}\n")
 
 
 def _dots(size: int, took: float) -> str:

@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import sys
 from dataclasses import dataclass, field
+from typing import Final
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.context import parse_seconds
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 # wget's default for --tries.
 DEFAULT_TRIES = 20
+# There is only IPv4, and no HTTPS whose certificate could be checked.
+_SYNTAX: Final = Syntax(
+    "O|output-document= P|directory-prefix= T|timeout|connect-timeout|read-timeout= "
+    "t|tries= U|user-agent= header= post-data= o|output-file= Y= w|wait= q|quiet "
+    "S|server-response spider c|continue n= no-verbose 4|inet4-only "
+    "no-check-certificate",
+    missing="6 a B b d E e F i k l m N p r V v x bind-address body-data ca-certificate "
+    "max-redirect method mirror no-cache no-clobber no-proxy password post-file "
+    "progress recursive retry-connrefused show-progress user waitretry",
+    status=2,
+)
 
 
 @dataclass(slots=True)
@@ -21,76 +33,38 @@ class Options:
     directory: str = ""
     agent: str = ""
     post: str = ""
+    log_file: str = ""
     quiet: bool = False
+    terse: bool = False
+    resumes: bool = False
     server_response: bool = False
     spider: bool = False
     timeout_s: float = 0.0
+    wait_s: float = 0.0
     tries: int = DEFAULT_TRIES
 
 
 def parse_options(argv: list[str]) -> Options:
-    """Parse the command line; raises UsageError with the name of an invalid option."""
-    options = Options()
-    words = list(argv[1:])
-
-    def value(given: str) -> str:
-        if given:
-            return given
-        if not words:
-            raise UsageError(argv[0])
-        return words.pop(0)
-
-    while words:
-        word = words.pop(0)
-        if not word.startswith("-") or word == "-":
-            options.urls.append(word)
-            continue
-        if word.startswith("--"):
-            name, _, given = word[2:].partition("=")
-        else:
-            name, given = word[1], word[2:]
-            while name in ("q", "S", "c", "nv", "4") and given:
-                _flag(options, name)
-                name, given = given[0], given[1:]
-        match name:
-            case "O" | "output-document":
-                options.output = value(given)
-            case "P" | "directory-prefix":
-                options.directory = value(given)
-            case "T" | "timeout" | "connect-timeout" | "read-timeout":
-                options.timeout_s = _number(value(given), word)
-            case "t" | "tries":
-                options.tries = int(_number(value(given), word)) or DEFAULT_TRIES
-            case "U" | "user-agent":
-                options.agent = value(given)
-            case "header":
-                options.headers.append(value(given))
-            case "post-data":
-                options.post = value(given)
-            case "o" | "output-file" | "Y" | "w" | "wait":
-                value(given)
-            case _ if not _flag(options, name):
-                raise UsageError(word)
-    return options
-
-
-def _flag(options: Options, name: str) -> bool:
-    match name:
-        case "q" | "quiet":
-            options.quiet = True
-        case "S" | "server-response":
-            options.server_response = True
-        case "spider":
-            options.spider = True
-        case "c" | "no-check-certificate" | "no-verbose" | "n" | "4" | "continue":
-            pass
-        case _:
-            return False
-    return True
-
-
-def _number(text: str, word: str) -> float:
-    number = parse_seconds(text)
-    if number is None:
-        raise UsageError(word)
-    return number
+    """Parse the command line; raises OptionError."""
+    args = _SYNTAX.parse(argv)
+    if set(args.values("n")) - {"v"}:
+        raise not_emulated(f"-n{args.value('n')}", 2)
+    if args.value("Y", "off") != "off":
+        raise not_emulated("a proxy", 2)
+    return Options(
+        urls=args.operands,
+        headers=args.values("header"),
+        output=args.value("O", ""),
+        directory=args.value("P", ""),
+        agent=args.value("U", ""),
+        post=args.value("post-data", ""),
+        log_file=args.value("o", ""),
+        quiet="q" in args,
+        terse="n" in args or "no-verbose" in args,
+        resumes="c" in args,
+        server_response="S" in args,
+        spider="spider" in args,
+        timeout_s=args.seconds("T", 0.0),
+        wait_s=args.seconds("w", 0.0),
+        tries=args.number("t", DEFAULT_TRIES) or sys.maxsize,
+    )

@@ -14,6 +14,7 @@ from podwire.emulator.userland.shell.http import (
     ShortBodyError,
     Url,
 )
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.commands.http.wget_options import Options
@@ -83,19 +84,26 @@ async def send_request(
         raise FailureError(1 if busybox else 4, text, retry=not busybox) from None
 
 
-async def save(ctx: ShellContext, exchange: Exchange, method: str, head: Head, name: str) -> int:
+async def save(
+    ctx: ShellContext, options: Options, exchange: Exchange, method: str, head: Head, name: str
+) -> int:
     """Write the body to a file, or to standard output if the name is ``-``; returns its size."""
     if name != "-":
         _write(ctx, name, b"", append=False)
     size = 0
     try:
-        async for part in exchange.body(method, head):
+        parts = exchange.body(method, head)
+        while part := await asyncio.wait_for(anext(parts, b""), options.timeout_s or GNU_TIMEOUT_S):
             size += len(part)
             if name == "-":
                 ctx.stdout.write(part)
                 await ctx.stdout.drain()
             else:
                 _write(ctx, name, part, append=True)
+    except TimeoutError:
+        if ctx.style == "busybox":
+            raise FailureError(1, "download timed out") from None
+        raise FailureError(4, f"Read error at byte {size} (Connection timed out).") from None
     except ShortBodyError as error:
         raise FailureError(4, f"connection closed with {error.missing} bytes missing") from None
     except BrokenPipeError:
@@ -109,6 +117,12 @@ def file_name(url: Url, options: Options) -> str:
     """The name of the file without -O."""
     name = url.target.partition("?")[0].rpartition("/")[2] or "index.html"
     return posixpath.join(options.directory, name) if options.directory else name
+
+
+def check_resume(ctx: ShellContext, options: Options, name: str) -> None:
+    """Reject -c if there is a partial file; without one it changes nothing."""
+    if options.resumes and name != "-" and ctx.files.exists(ctx.path(name)):
+        raise not_emulated("continuing a download")
 
 
 def _write(ctx: ShellContext, name: str, data: bytes, *, append: bool) -> None:

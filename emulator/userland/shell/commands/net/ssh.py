@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.userland.shell.context import READ_BYTES, Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -21,19 +22,26 @@ EXIT_FAILED: Final = 255
 BANNER: Final = b"SSH-2.0-OpenSSH_7.4\r\n"
 # The key that opens other machines, in the user's home.
 KEY_FILE: Final = ".ssh/id_rsa"
-# Options whose value is the next word.
-_WITH_VALUE: Final = ("-i", "-p", "-o", "-l", "-F", "-J", "-L", "-R", "-D", "-b", "-c", "-m", "-W")
+# There are no host keys, warnings, passwords or X11, and every user gets the same session.
+_SYNTAX: Final = Syntax(
+    "p= l= i= o= 4 q T t x",
+    missing="6 A a B b C c D E e F f G g J K L M m N n O R S s V v W X Y",
+    in_order=True,
+    status=255,
+)
+_SETTINGS: Final = ("stricthostkeychecking", "userknownhostsfile", "loglevel", "batchmode")
 USAGE: Final = "usage: ssh [-p port] [-i file] [user@]host [command]\n"
 
 
 async def ssh(ctx: ShellContext, argv: list[str]) -> int:
     """Run the words after the host there, or a shell; returns the exit status."""
-    words, port = list(argv[1:]), PORT
-    while words and words[0].startswith("-"):
-        option = words.pop(0)
-        if option in _WITH_VALUE and words:
-            value = words.pop(0)
-            port = int(value) if option == "-p" and value.isdecimal() else port
+    args = _SYNTAX.parse(argv)
+    words, port = args.operands, args.number("p", PORT, 1, 65535)
+    for setting in args.values("o"):
+        if setting.replace("=", " ").partition(" ")[0].lower() not in _SETTINGS:
+            raise not_emulated(f"-o {setting}", EXIT_FAILED)
+    if not all(name.endswith(KEY_FILE) for name in args.values("i")):
+        raise not_emulated(f"a key other than ~/{KEY_FILE}", EXIT_FAILED)
     if not words:
         ctx.err(USAGE)
         return EXIT_FAILED

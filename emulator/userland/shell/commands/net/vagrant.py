@@ -13,7 +13,7 @@ USAGE: Final = "Usage: vagrant (ssh NAME [-c COMMAND] | status)\n"
 async def vagrant(ctx: ShellContext, argv: list[str]) -> int:
     """Run ``ssh`` or ``status``."""
     machines = [name for name in ctx.network.hosts if name not in ("localhost", ctx.hostname)]
-    if argv[1:2] == ["status"]:
+    if argv[1:] == ["status"]:
         width = max(map(len, machines)) + 10
         ctx.out("Current machine states:\n\n")
         ctx.out("".join(f"{name:<{width}} running (podwire)\n" for name in machines))

@@ -6,6 +6,7 @@ import signal
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
+from podwire.emulator.userland.shell.options import not_emulated
 
 
 def signal_name(word: str) -> str | None:
@@ -22,6 +23,8 @@ async def kill(ctx: ShellContext, argv: list[str]) -> int:
     words = list(argv[1:])
     wanted: str | None = "TERM"
     if words[:1] == ["-l"]:
+        if words[1:]:
+            raise not_emulated("-l with an operand")
         ctx.out("".join(f"{each.value:2}) {each.name[3:]}\n" for each in signal.Signals))
         return 0
     if words[:1] == ["-s"] and len(words) > 1:
@@ -29,6 +32,8 @@ async def kill(ctx: ShellContext, argv: list[str]) -> int:
         del words[:2]
     elif words and words[0].startswith("-") and words[0] != "--":
         wanted = signal_name(words.pop(0)[1:])
+    if words[:1] == ["--"]:
+        del words[0]
     if wanted is None or not words:
         ctx.err("kill: invalid signal\n" if words else COMMAND.usage)
         return 1

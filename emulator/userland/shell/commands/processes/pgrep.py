@@ -7,18 +7,33 @@ from typing import Final
 
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAXES: Final = {
+    "pgrep": Syntax(
+        "f|full x|exact a|list-full l|list-name c|count",
+        missing="d G g i n o P s t U u v",
+        most=1,
+        status=2,
+    ),
+    "pkill": Syntax("f|full x|exact", missing="c e G g i n o P s t U u signal", most=1, status=2),
+    "pidof": Syntax("s", missing="c o q x"),
+    "killall": Syntax("q|quiet", missing="e g I i l r s u v w"),
+}
 
 
 async def pgrep(ctx: ShellContext, argv: list[str]) -> int:
     """Print or end the processes that are called so; 1 if there are none."""
-    tool, signal, flags, words = argv[0], "TERM", set[str](), list[str]()
-    for word in argv[1:]:
-        if not word.startswith("-"):
-            words.append(word)
-        elif tool in ("pkill", "killall") and (found := signal_name(word[1:])):
+    tool, signal = argv[0], "TERM"
+    rest = []
+    for word in argv:
+        found = signal_name(word[1:]) if word.startswith("-") else None
+        if tool in ("pkill", "killall") and found:
             signal = found
         else:
-            flags |= set(word[1:])
+            rest.append(word)
+    args = _SYNTAXES[tool].parse(rest)
+    flags, words = args.flags, args.operands
     if not words:
         ctx.err(f"{COMMAND.usage}\n")
         return 2
@@ -45,7 +60,9 @@ async def pgrep(ctx: ShellContext, argv: list[str]) -> int:
         if not chosen and tool == "killall" and "q" not in flags:
             ctx.err(f"killall: {words[0]}: no process killed\n")
     elif tool == "pidof" and chosen:
-        ctx.out(" ".join(map(str, reversed(chosen))) + "\n")
+        ctx.out(" ".join(map(str, chosen[-1:] if "s" in flags else chosen[::-1])) + "\n")
+    elif "c" in flags:
+        ctx.out(f"{len(chosen)}\n")
     else:
         shown = "{} {}\n" if flags & {"a", "l"} else "{}\n"
         ctx.out("".join(shown.format(pid, rows[pid]) for pid in chosen))

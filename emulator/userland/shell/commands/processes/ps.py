@@ -6,7 +6,15 @@ import datetime
 from typing import Final, NamedTuple
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.prompt import user_of
+
+# Lines are never cut (w).
+_SYNTAX: Final = Syntax(
+    "a A e f u x w",
+    missing="C c F G g H j L l O o p q r s T t U forest no-headers pid ppid sort",
+    most=0,
+)
 
 
 class _Row(NamedTuple):
@@ -18,7 +26,8 @@ class _Row(NamedTuple):
 
 async def ps(ctx: ShellContext, argv: list[str]) -> int:
     """Print the processes."""
-    letters = "".join(word.lstrip("-") for word in argv[1:])
+    # BSD options have no dash.
+    letters = _SYNTAX.parse([f"-{word}" if word.isalpha() else word for word in argv]).flags
     try:
         first = ctx.files.read("/proc/1/cmdline").decode("utf-8", "replace")
     except OSError:
@@ -29,7 +38,7 @@ async def ps(ctx: ShellContext, argv: list[str]) -> int:
         _Row(1, first.replace("\0", " ").strip(), user if ctx.uid else "root"),
         *(each for each in running if each.command),
     ]
-    if ctx.style == "busybox" or {*letters} & {*"aeAx"}:
+    if ctx.style == "busybox" or letters & {*"aeAx"}:
         programs = ctx.processes.programs.items()
         rows += [_Row(pid, each.command, "root", each.started_at) for pid, each in programs]
     rows.append(_Row(ctx.processes.next_pid(), " ".join(argv), user))

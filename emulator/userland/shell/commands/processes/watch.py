@@ -6,27 +6,26 @@ import asyncio
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, parse_seconds
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 from podwire.emulator.userland.shell.run import run_command
 
 _CLEAR: Final = "\x1b[H\x1b[J"
+_SYNTAX: Final = Syntax(
+    "n|interval= t|no-title c|color",
+    missing="b d e g p w x beep chgexit differences errexit exec precise",
+    in_order=True,
+)
 
 
 async def watch(ctx: ShellContext, argv: list[str]) -> int:
     """Run a command of the shell every two seconds, and show its output on an empty screen."""
-    words = list(argv[1:])
-    seconds, has_title = 2.0, True
-    while words and words[0].startswith("-") and words[0] != "--":
-        word = words.pop(0)
-        if word.startswith("-n"):
-            interval = parse_seconds(word[2:] or (words.pop(0) if words else ""))
-            if interval is None:
-                ctx.err("watch: invalid interval\n")
-                return 1
-            # As in the real program.
-            seconds = max(interval, 0.1)
-        has_title = has_title and word != "-t"
-    if words[:1] == ["--"]:
-        del words[0]
+    args = _SYNTAX.parse(argv)
+    words, has_title = args.operands, "t" not in args
+    interval = parse_seconds(args.value("n", "2"))
+    if interval is None:
+        raise OptionError("invalid interval")
+    # As in the real program.
+    seconds = max(interval, 0.1)
     if not words:
         ctx.err("Usage: watch [-n SECONDS] [-t] COMMAND...\n")
         return 1

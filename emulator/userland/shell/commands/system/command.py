@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import parse_flags
 from podwire.emulator.userland.shell.language.builtins import BUILTINS
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.run import EXIT_NOT_FOUND, path_of, run_command
+
+_SYNTAX: Final = Syntax("p v V", in_order=True, status=2)
 
 
 async def command(ctx: ShellContext, argv: list[str]) -> int:
     """Run the command; with -v or -V, print where it is, and return 127 if there is none."""
-    flags, words = parse_flags(argv, "pvV")
+    args = _SYNTAX.parse(argv)
+    flags, words = args.flags, args.operands
     if not flags & {"v", "V"}:
         return await run_command(ctx, words)
     status = 0

@@ -8,6 +8,7 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 _RELATIVE = re.compile(
     r"([-+]?)\s*(\d{1,9})\s*(second|sec|minute|min|hour|day|week|month|year)s?(\s+ago)?\b"
@@ -21,46 +22,42 @@ _ISO: Final = {
     "minutes": "%Y-%m-%dT%H:%M+00:00", "seconds": "%Y-%m-%dT%H:%M:%S+00:00",
     "ns": "%Y-%m-%dT%H:%M:%S,%N+00:00",
 }  # fmt: skip
+_SYNTAX: Final = Syntax(
+    "u|utc|universal I|iso-8601=? R|rfc-2822|rfc-email d|date= r|reference=",
+    missing="f s debug file resolution rfc-3339 set",
+    most=1,
+)
 
 
 async def date(ctx: ShellContext, argv: list[str]) -> int:
     """Print the time of the cluster's clock, or another one, in a format."""
     now = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
     moment, form = now, ""
-    words = list(argv[1:])
-    while words:
-        word = words.pop(0)
-        if word.startswith("+"):
-            form = word[1:]
-        elif word in ("-u", "--utc", "--universal"):
-            continue
-        elif word.startswith(("-I", "--iso-8601")):
-            form = _ISO.get(word.removeprefix("-I").partition("=")[2] or word[2:], "")
-            form = form or _ISO["seconds" if "sec" in word else ""]
-        elif word in ("-R", "--rfc-2822", "--rfc-email"):
+    args = _SYNTAX.parse(argv)
+    for letter, value in args.options:
+        if letter == "I":
+            form = next((each for name, each in _ISO.items() if name.startswith(value)), "")
+            if not form:
+                raise OptionError(f"invalid argument '{value}' for '--iso-8601'")
+        elif letter == "R":
             form = "%a, %d %b %Y %H:%M:%S +0000"
-        elif word.startswith(("-d", "--date=")):
-            text = word.partition("=")[2] if word.startswith("--") else word[2:]
-            text = text or (words.pop(0) if words else "")
+        elif letter == "d":
             try:
-                moment = _parse(text, now)
+                moment = _parse(value, now)
             except (UsageError, ValueError, OverflowError):
-                ctx.err(f"date: invalid date '{text}'\n")
-                return 1
-        elif word == "-r" and words:
+                raise OptionError(f"invalid date '{value}'") from None
+        elif letter == "r":
             try:
-                changed = ctx.files.mtime(ctx.path(words[0]))
+                changed = ctx.files.mtime(ctx.path(value))
             except OSError as error:
-                ctx.err(f"date: {words[0]}: {os_error_text(error)}\n")
-                return 1
+                raise OptionError(f"{value}: {os_error_text(error)}") from None
             moment = datetime.datetime.fromtimestamp(changed, datetime.UTC)
-            del words[0]
-        elif word.replace(".", "").isdigit():
-            ctx.err("date: cannot set date: Operation not permitted\n")
-            return 1
-        else:
-            ctx.err(f"date: invalid date '{word}'\n")
-            return 1
+    for word in args.operands:
+        if word.replace(".", "").isdigit():
+            raise OptionError("cannot set date: Operation not permitted")
+        if not word.startswith("+"):
+            raise OptionError(f"invalid date '{word}'")
+        form = word[1:]
     ctx.out(_formatted(moment, form or "%a %b %e %H:%M:%S UTC %Y") + "\n")
     return 0
 

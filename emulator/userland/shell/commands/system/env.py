@@ -5,22 +5,28 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.run import run_command
+
+_SYNTAX: Final = Syntax(
+    "i|ignore-environment u|unset=",
+    missing="0 C S v block-signal chdir debug default-signal ignore-signal "
+    "list-signal-handling null split-string",
+    in_order=True,
+    status=125,
+)
 
 
 async def env(ctx: ShellContext, argv: list[str]) -> int:
     """Print all variables, or run a command with the given ones; - or -i begins with none."""
-    words = list(argv[1:])
+    args = _SYNTAX.parse(argv)
+    words = args.operands
     ctx = ctx.subshell()
-    while words and words[0].startswith("-"):
-        option = words.pop(0)
-        if option in ("-", "-i", "--ignore-environment"):
-            ctx.env.clear()
-        elif option == "-u" and words:
-            ctx.env.pop(words.pop(0), None)
-        elif option != "--":
-            ctx.err(f"env: invalid option -- '{option.lstrip('-')}'\n")
-            return 125
+    if words[:1] == ["-"] or "i" in args:
+        words = words[words[:1] == ["-"] :]
+        ctx.env.clear()
+    for name in args.values("u"):
+        ctx.env.pop(name, None)
     while words and "=" in words[0]:
         name, _, value = words.pop(0).partition("=")
         ctx.env[name] = value

@@ -6,15 +6,28 @@ from typing import Final
 
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
+
+_SYNTAX: Final = Syntax(
+    "i|ip-address I|all-ip-addresses s|short f|fqdn|long d|domain", missing="A a b F y", most=1
+)
 
 
 async def hostname(ctx: ShellContext, argv: list[str]) -> int:
     """Print the name of the node or pod, with -i or -I its addresses."""
-    if argv[1:2] in (["-i"], ["-I"]):
+    args = _SYNTAX.parse(argv)
+    if args.operands:
+        raise not_emulated("setting the host name")
+    if "i" in args or "I" in args:
         found = [format_ip(each.ip) for each in ctx.ns.addrs() if each.dev != "lo"]
-        ctx.out(" ".join(found) + ("\n" if argv[1] == "-i" else " \n"))
-    elif argv[1:2] in (["-s"],):
+        ctx.out(" ".join(found) + ("\n" if "i" in args else " \n"))
+    elif "s" in args:
         ctx.out(ctx.hostname.partition(".")[0] + "\n")
+    elif "f" in args or "d" in args:
+        hosts = ctx.files.read("/etc/hosts") if ctx.files.exists("/etc/hosts") else b""
+        words = hosts.decode("utf-8", "replace").split()
+        name = next((word for word in words if word.startswith(f"{ctx.hostname}.")), ctx.hostname)
+        ctx.out((name if "f" in args else name.partition(".")[2]) + "\n")
     else:
         ctx.out(ctx.hostname + "\n")
     return 0

@@ -5,16 +5,23 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 from podwire.emulator.userland.shell.prompt import user_of
 
 # The numbers of users in CoreOS' and CentOS' images; the first one of a machine has 1000.
 _NUMBERS: Final = {"root": 0, "core": 500}
+# Real and effective IDs are the same (-r).
+_SYNTAX: Final = Syntax(
+    "u|user g|group G|groups n|name r|real", missing="a Z z context zero", most=1
+)
 
 
 async def identity(ctx: ShellContext, argv: list[str]) -> int:
     """Print the user and its groups, or with -u, -g or -G only numbers, with -n names."""
-    letters = "".join(word[1:] for word in argv[1:] if word.startswith("-"))
-    user = user_of(ctx)
+    args = _SYNTAX.parse(argv)
+    letters, user = args.flags, user_of(ctx)
+    if args.operands not in ([], [str(ctx.uid) if ctx.uid else user]):
+        raise not_emulated("looking up another user")
     if ctx.uid or any(ctx.groups):
         names = {0: "root"}
         uid, groups = ctx.uid, ctx.groups

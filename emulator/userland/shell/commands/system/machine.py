@@ -6,18 +6,32 @@ import datetime
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import parse_flags
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 CPUS: Final = 4
 MEMORY_KIB: Final = 8 * 1024 * 1024
 DISK_KIB: Final = 20 * 1024 * 1024
 # Shares that a quiet machine uses.
 USED, CACHED = 0.06, 0.2
+_SYNTAXES: Final = {
+    "nproc": Syntax("all", missing="ignore", most=0),
+    "uptime": Syntax(missing="p s pretty since", most=0),
+    "free": Syntax("h|human k|kibi m|mebi g|gibi", missing="b c l s t w", most=0),
+    "df": Syntax(
+        "h|human-readable k P|portability",
+        missing="a B H i l T t v x all block-size exclude-type inodes local no-sync output "
+        "print-type si sync total type",
+    ),
+}
 
 
 async def machine(ctx: ShellContext, argv: list[str]) -> int:
     """Print the information that the command's name selects."""
-    flags, _ = parse_flags(argv, "bhkmgtTw")
+    args = _SYNTAXES[argv[0]].parse(argv)
+    flags = args.flags
+    for name in args.operands:
+        if not ctx.files.exists(ctx.path(name)):
+            raise OptionError(f"{name}: No such file or directory")
     match argv[0]:
         case "nproc":
             ctx.out(f"{CPUS}\n")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 # The commands of packages, by their names in Debian, Alpine and CentOS.
 _PACKAGES: Final = {
@@ -40,17 +41,28 @@ _COMMANDS: Final = {
 # What apt, apk and yum return for an unknown package.
 _NOT_FOUND: Final = {"apt": 100, "apk": 1, "yum": 1}
 _INSTALL: Final = ("install", "add")
-_WITHOUT_EFFECT: Final = (
-    "update", "upgrade", "clean", "autoclean", "autoremove", "makecache", "remove", "purge", "del"
-)  # fmt: skip
+_WITHOUT_EFFECT: Final = ("update", "upgrade", "clean", "autoclean", "autoremove", "makecache")
+# There are no prompts, caches, dependencies or documentation for these options to change.
+_SYNTAX: Final = Syntax(
+    "y|yes|assume-yes|assumeyes q|quiet|silent f|fix-broken U|u|update|update-cache "
+    "no-cache no-install-recommends no-install-suggests no-progress fix-missing "
+    "allow-unauthenticated force-yes nodocs",
+    missing="c d o s t X download-only dry-run enablerepo repository setopt simulate virtual",
+)
 
 
 async def manage(ctx: ShellContext, argv: list[str]) -> int:
     """``update`` and ``install`` of all three, and ``apk add``."""
     tool = {"apt-get": "apt", "dnf": "yum", "microdnf": "yum"}.get(argv[0], argv[0])
-    verb, *packages = [word for word in argv[1:] if not word.startswith("-")] or [""]
+    args = _SYNTAX.parse(argv)
+    verb, *packages = args.operands or [""]
+    # One -q only hides progress bars, except in apk.
+    is_quiet = len(args.values("q")) > (tool == "apt")
+    out = (lambda text: None) if is_quiet else ctx.out
     if verb in _WITHOUT_EFFECT:
-        ctx.out("Reading package lists... Done\n" if tool == "apt" and verb == "update" else "")
+        if tool == "apt" and verb == "update" and packages:
+            raise OptionError("The update command takes no arguments", 100)
+        out("Reading package lists... Done\n" if tool == "apt" and verb == "update" else "")
         return 0
     if verb not in _INSTALL:
         ctx.err(f"{argv[0]}: {verb or 'no command'}: only 'update' and 'install' are emulated\n")
@@ -66,10 +78,10 @@ async def manage(ctx: ShellContext, argv: list[str]) -> int:
     for number, package in enumerate(packages, 1):
         ctx.commands.install(_COMMANDS[package])
         if tool == "apt":
-            ctx.out(f"Setting up {package} ...\n")
+            out(f"Setting up {package} ...\n")
         elif tool == "apk":
-            ctx.out(f"({number}/{len(packages)}) Installing {package}\n")
-    ctx.out({"apt": "", "apk": "OK\n", "yum": "Complete!\n"}[tool])
+            out(f"({number}/{len(packages)}) Installing {package}\n")
+    out({"apt": "", "apk": "OK\n", "yum": "Complete!\n"}[tool])
     return 0
 
 

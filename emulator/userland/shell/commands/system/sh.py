@@ -20,6 +20,7 @@ from podwire.emulator.userland.shell.language.interpreter import EXIT_SYNTAX, In
 from podwire.emulator.userland.shell.language.parse import parse
 from podwire.emulator.userland.shell.language.state import OPTIONS, ShellExitError
 from podwire.emulator.userland.shell.language.tokens import IncompleteError
+from podwire.emulator.userland.shell.options import not_emulated
 from podwire.emulator.userland.shell.prompt import prompt
 from podwire.emulator.userland.shell.run import EXIT_SIGINT
 
@@ -40,8 +41,10 @@ async def shell(ctx: ShellContext, argv: list[str]) -> int:
         word = words.pop(0)
         if word == "--":
             break
-        if word.startswith("--"):
+        if word in ("--login", "--noprofile", "--norc", "--posix"):
             continue
+        if word.startswith("--"):
+            raise not_emulated(word, EXIT_SYNTAX)
         has_text = has_text or "c" in word
         reads_input = reads_input or "s" in word
         options += [letter for letter in word[1:] if letter not in "cilos"]

@@ -5,42 +5,45 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 from podwire.emulator.userland.shell.run import run_command
 
-# Options whose value is the next word: sudo -u root.
-_WITH_VALUE: Final = ("-C", "-D", "-g", "-h", "-p", "-R", "-r", "-T", "-t", "-U", "-u")
-_SHELLS: Final = ("-i", "--login", "-s", "--shell")
+# sudo never prompts (-n) and always keeps the environment (-E).
+_SUDO: Final = Syntax(
+    "i|login s|shell u|user= E|preserve-env H|set-home n|non-interactive",
+    missing="A b C D e g h K k l p R r S T t U v",
+    in_order=True,
+)
+_SU: Final = Syntax("l|login c|command=", missing="G g m p s w shell")
+_NOHUP: Final = Syntax(in_order=True, status=125)
 
 
 async def sudo(ctx: ShellContext, argv: list[str]) -> int:
     """Run the command after the options, or with -i or -s a shell, as root."""
-    words = list(argv[1:])
-    shell = ""
-    while words and words[0].startswith("-"):
-        option = words.pop(0)
-        if option in _WITH_VALUE:
-            del words[:1]
-        elif option in _SHELLS:
-            shell = option
     if argv[0] == "nohup":
-        return await run_command(ctx, words) if words else 0
+        return await run_command(ctx, _NOHUP.parse(argv).operands)
+    args = _SUDO.parse(argv)
+    if args.value("u", "root") not in ("root", "#0"):
+        raise not_emulated("a user other than root")
     ctx = ctx.subshell()
     ctx.env["USER"] = "root"
-    if shell in ("-i", "--login"):
+    if "H" in args:
+        ctx.env["HOME"] = "/root"
+    if "i" in args:
         _log_in(ctx)
-    if shell and not words:
-        words = ["sh"]
-    return await run_command(ctx, words) if words else 0
+    return await run_command(ctx, args.operands or (["sh"] if args.flags & {"i", "s"} else []))
 
 
 async def su(ctx: ShellContext, argv: list[str]) -> int:
     """Open a shell as root, or run the command after -c."""
-    words = [word for word in argv[1:] if word not in ("-", "-l", "--login", "root")]
+    args = _SU.parse(argv)
+    if [word for word in args.operands if word != "-"] not in ([], ["root"]):
+        raise not_emulated("a user other than root")
     ctx = ctx.subshell()
     ctx.env["USER"] = "root"
-    if {"-", "-l", "--login"} & {*argv[1:]}:
+    if "l" in args or "-" in args.operands:
         _log_in(ctx)
-    return await run_command(ctx, ["sh", *words])
+    return await run_command(ctx, ["sh", "-c", args.value("c", "")] if "c" in args else ["sh"])
 
 
 def _log_in(ctx: ShellContext) -> None:

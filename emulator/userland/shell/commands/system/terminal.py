@@ -5,10 +5,17 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
+
+_SYNTAX: Final = Syntax(missing="a d f g s T x", most=0)
 
 
 async def terminal(ctx: ShellContext, argv: list[str]) -> int:
     """Clear the screen, or name the terminal."""
+    if argv[0] == "stty" and argv[1:] != ["sane"]:
+        raise not_emulated("reading or changing the terminal's settings")
+    if argv[0] != "stty":
+        _SYNTAX.parse(argv)
     if argv[0] in ("clear", "reset"):
         ctx.out("\x1b[H\x1b[2J\x1b[3J")
     elif argv[0] == "tty":

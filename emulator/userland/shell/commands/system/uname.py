@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import parse_flags
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax(
+    "a|all s|kernel-name n|nodename r|kernel-release v|kernel-version m|machine o|operating-system",
+    missing="i p hardware-platform processor",
+    most=0,
+)
 
 
 async def uname(ctx: ShellContext, argv: list[str]) -> int:
@@ -18,7 +24,7 @@ async def uname(ctx: ShellContext, argv: list[str]) -> int:
         "m": "x86_64",
         "o": "GNU/Linux",
     }
-    flags, _ = parse_flags(argv, "asnrvmo")
+    flags = _SYNTAX.parse(argv).flags
     chosen = [values[key] for key in "snrvmo" if key in flags or "a" in flags]
     ctx.out(" ".join(chosen or ["Linux"]) + "\n")
     return 0

@@ -5,11 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.prompt import user_of
+
+_SYNTAX: Final = Syntax(most=0)
 
 
 async def whoami(ctx: ShellContext, argv: list[str]) -> int:
     """Print the user's name."""
+    _SYNTAX.parse(argv)
     if ctx.uid:
         name = "unknown uid" if ctx.style == "busybox" else "cannot find name for user ID"
         ctx.err(f"whoami: {name} {ctx.uid}\n")

@@ -6,6 +6,9 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax("F= v= f= e=", missing="b c E i l M W posix", in_order=True)
 
 
 async def awk(ctx: ShellContext, argv: list[str]) -> int:
@@ -13,22 +16,11 @@ async def awk(ctx: ShellContext, argv: list[str]) -> int:
     from podwire.emulator.userland.shell.awk.parse import parse
     from podwire.emulator.userland.shell.awk.run import Machine
 
-    words = list(argv[1:])
+    args = _SYNTAX.parse(argv)
+    words = args.operands
     variables: list[str] = []
     programs: list[str] = []
-    while words and len(words[0]) > 1 and words[0][0] == "-":
-        word = words.pop(0)
-        if word == "--":
-            break
-        letter, value = word[1], word[2:]
-        if letter not in "Fvfe":
-            ctx.err(f"awk: invalid option -- '{letter}'\n{COMMAND.usage}")
-            return 1
-        if not value:
-            if not words:
-                ctx.err(COMMAND.usage)
-                return 1
-            value = words.pop(0)
+    for letter, value in args.options:
         if letter == "F":
             variables.append(f"FS={value}")
         elif letter == "v":

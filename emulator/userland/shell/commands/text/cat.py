@@ -5,12 +5,19 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import input_lines, parse_flags, read_input
+from podwire.emulator.userland.shell.input import input_lines, read_input
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax(
+    "u A|show-all n|number v|show-nonprinting b|number-nonblank e E|show-ends t "
+    "T|show-tabs s|squeeze-blank"
+)
 
 
 async def cat(ctx: ShellContext, argv: list[str]) -> int:
     """Print files or standard input, with -n numbered and with -A all characters visible."""
-    flags, names = parse_flags(argv, "uAnvbeEtTs")
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
     if flags <= {"u"}:
         async for data in read_input(ctx, names, "cat"):
             ctx.stdout.write(data)

@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import all_lines, split_options
+from podwire.emulator.userland.shell.input import all_lines
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
+
+_SYNTAX: Final = Syntax(
+    "t|table s|separator=",
+    missing="c d E e H h i J L l N n O o p R r T V W x fillrows json keep-empty-lines "
+    "output-separator output-width table-columns table-columns-limit "
+    "table-header-repeat table-hide table-name table-noextreme table-noheadings "
+    "table-order table-right table-truncate table-wrap tree tree-id tree-parent",
+)
 
 
 async def column(ctx: ShellContext, argv: list[str]) -> int:
     """Align the words of all lines in columns."""
-    names: list[str] = []
-    separators, is_table = "", False
-    for letter, value in split_options(argv, "s"):
-        match letter:
-            case "":
-                names.append(value)
-            case "s":
-                separators = value
-            case "t":
-                is_table = True
-            case _:
-                raise UsageError(f"invalid option -- '{letter}'")
+    args = _SYNTAX.parse(argv)
+    names, separators = args.operands, args.value("s", "")
+    if "t" not in args:
+        raise not_emulated("filling columns without -t")
     rows: list[list[str]] = []
     for line in await all_lines(ctx, names, "column"):
         text = line
@@ -30,9 +30,6 @@ async def column(ctx: ShellContext, argv: list[str]) -> int:
             text = text.replace(char, separators[0])
         if text.strip():
             rows.append(text.split(separators[0]) if separators else text.split())
-    if not is_table:
-        ctx.out("".join(f"{' '.join(row)}\n" for row in rows))
-        return ctx.status
     widths = [
         max(len(row[at]) for row in rows if at < len(row))
         for at in range(max(map(len, rows), default=0))

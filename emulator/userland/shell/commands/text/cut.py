@@ -7,12 +7,17 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import input_lines, split_options
+from podwire.emulator.userland.shell.input import input_lines
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _RANGE = re.compile(r"(\d{0,9})(-?)(\d{0,9})")
+_SYNTAX: Final = Syntax(
+    "f|fields= c|characters= b|bytes= d|delimiter= s|only-delimited n output-delimiter=",
+    missing="M z complement zero-terminated",
+)
 
 
 def _ranges(text: str) -> list[tuple[int, int]]:
@@ -39,30 +44,13 @@ def _chosen(items: Sequence[str], ranges: list[tuple[int, int]]) -> Iterator[str
 
 async def cut(ctx: ShellContext, argv: list[str]) -> int:
     """Print some fields, characters or bytes of each line."""
-    names: list[str] = []
-    kind, chosen, delimiter, output, only_delimited = "", "", "\t", None, False
-    words = [argv[0]]
-    for word in argv[1:]:
-        if word.startswith("--output-delimiter="):
-            output = word.partition("=")[2]
-        elif word == "--complement":
-            raise UsageError("--complement is not supported")
-        else:
-            words.append(word)
-    for letter, value in split_options(words, "fcbd"):
-        match letter:
-            case "":
-                names.append(value)
-            case "d":
-                delimiter = value
-            case "s":
-                only_delimited = True
-            case "f" | "c" | "b":
-                kind, chosen = letter, value
-            case "n":
-                pass
-            case _:
-                raise UsageError(f"invalid option -- '{letter}'")
+    args = _SYNTAX.parse(argv)
+    names, delimiter = args.operands, args.value("d", "\t")
+    output, only_delimited = args.value("output-delimiter"), "s" in args
+    lists = [option for option in args.options if option[0] in ("f", "c", "b")]
+    if len(lists) > 1:
+        raise UsageError("only one list may be specified")
+    kind, chosen = lists[0] if lists else ("", "")
     if not kind:
         raise UsageError("expected a list of bytes, characters, or fields")
     if len(delimiter) != 1:

@@ -7,26 +7,51 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import all_lines, split_options
+from podwire.emulator.userland.shell.input import all_lines
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 # The time to compare grows with the square of what differs.
 MAX_LINES: Final = 20_000
+_SYNTAXES: Final = {
+    "diff": Syntax(
+        "u|unified U= q|brief a|text",
+        missing="B b C c D d E e F I i l N n p r S s T t v W w X x y Z color context ed exclude "
+        "exclude-from expand-tabs from-file horizon-lines ifdef ignore-all-space "
+        "ignore-blank-lines ignore-case ignore-file-name-case ignore-matching-lines "
+        "ignore-space-change ignore-tab-expansion ignore-trailing-space initial-tab label "
+        "left-column line-format minimal new-file no-dereference no-ignore-file-name-case "
+        "normal paginate palette rcs recursive report-identical-files show-c-function "
+        "show-function-line side-by-side speed-large-files starting-file "
+        "strip-trailing-cr suppress-blank-empty suppress-common-lines tabsize to-file "
+        "unidirectional-new-file width",
+        least=2,
+        most=2,
+        status=2,
+    ),
+    "cmp": Syntax(
+        "s|quiet|silent",
+        missing="b i l n v bytes ignore-initial print-bytes verbose",
+        least=2,
+        most=2,
+        status=2,
+    ),
+    "comm": Syntax(
+        "1 2 3",
+        missing="z check-order nocheck-order output-delimiter total zero-terminated",
+        least=2,
+        most=2,
+    ),
+}
 
 
 async def diff(ctx: ShellContext, argv: list[str]) -> int:
     """Compare two files; 0 if they are the same, 1 if not, 2 if one cannot be read."""
-    flags, names = set[str](), list[str]()
-    for letter, value in split_options(argv, "U"):
-        if letter:
-            flags.add(letter)
-        else:
-            names.append(value)
-    if len(names) != 2:
-        ctx.err(f"{argv[0]}: missing operand after '{argv[-1]}'\n")
-        return 2
+    args = _SYNTAXES[argv[0]].parse(argv)
+    flags, names = args.flags, args.operands
+    context = args.number("U", 3)
     files = []
     for name in names:
         files.append(await all_lines(ctx, [name], argv[0]))
@@ -49,7 +74,9 @@ async def diff(ctx: ShellContext, argv: list[str]) -> int:
         raise UsageError(f"{argv[0]}: files of more than {MAX_LINES} lines are not compared")
     # busybox has only the unified format.
     if ctx.style == "busybox" or flags & {"u", "U"}:
-        lines: Iterator[str] = difflib.unified_diff(one, other, names[0], names[1], lineterm="")
+        lines: Iterator[str] = difflib.unified_diff(
+            one, other, names[0], names[1], n=context, lineterm=""
+        )
     else:
         lines = _normal(one, other)
     ctx.out("".join(f"{line}\n" for line in lines))

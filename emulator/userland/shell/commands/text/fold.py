@@ -5,22 +5,26 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.input import all_lines, input_lines, split_options
+from podwire.emulator.userland.shell.input import all_lines, input_lines
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 # Numbers that ``shuf -i`` draws from.
 MAX_NUMBERS: Final = 1_000_000
+_SYNTAXES: Final = {
+    "fold": Syntax("w|width= s|spaces", missing="b bytes", digits="w"),
+    "shuf": Syntax(
+        "i|input-range= n|head-count= e|echo",
+        missing="o r z output random-source repeat zero-terminated",
+    ),
+}
 
 
 async def fold(ctx: ShellContext, argv: list[str]) -> int:
     """Cut lines to a width, or put them in another order."""
     if argv[0] == "shuf":
         return await _shuf(ctx, argv)
-    options, names = dict[str, str](), list[str]()
-    for letter, value in split_options(argv, "w"):
-        if letter:
-            options[letter] = value
-        else:
-            names.append(value)
+    args = _SYNTAXES[argv[0]].parse(argv)
+    options, names = dict(args.options), args.operands
     width = whole_number(options.get("w", "80"))
     if not width:
         ctx.err(f"fold: invalid number of columns: '{options.get('w')}'\n")
@@ -37,13 +41,11 @@ async def fold(ctx: ShellContext, argv: list[str]) -> int:
 
 
 async def _shuf(ctx: ShellContext, argv: list[str]) -> int:
-    options, names = dict[str, str](), list[str]()
-    for letter, value in split_options(argv, "in"):
-        if letter:
-            options[letter] = value
-        else:
-            names.append(value)
+    args = _SYNTAXES[argv[0]].parse(argv)
+    options, names = dict(args.options), args.operands
     ctx.status = 0
+    if "e" not in args and len(names) > ("i" not in args):
+        raise OptionError(f"extra operand '{names[-1]}'")
     if "i" in options:
         low, _, high = options["i"].partition("-")
         first, last = whole_number(low), whole_number(high)
@@ -56,7 +58,7 @@ async def _shuf(ctx: ShellContext, argv: list[str]) -> int:
     else:
         lines = await all_lines(ctx, names, "shuf")
     ctx.rng.shuffle(lines)
-    count = whole_number(options["n"]) if "n" in options else len(lines)
+    count = args.number("n", len(lines))
     ctx.out("".join(f"{line}\n" for line in lines[:count]))
     return ctx.status
 

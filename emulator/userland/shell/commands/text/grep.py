@@ -13,24 +13,30 @@ from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
     os_error_text,
-    whole_number,
 )
 from podwire.emulator.userland.shell.input import input_lines
 from podwire.emulator.userland.shell.language.patterns import matches
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 from podwire.emulator.userland.shell.regex import translate
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
 _IMPLIED_FLAGS: Final = {"egrep": "E", "fgrep": "F"}
-_LONG: Final = {
-    "--ignore-case": "-i", "--invert-match": "-v", "--count": "-c", "--line-number": "-n",
-    "--quiet": "-q", "--silent": "-q", "--only-matching": "-o", "--extended-regexp": "-E",
-    "--fixed-strings": "-F", "--word-regexp": "-w", "--recursive": "-r", "--no-messages": "-s",
-    "--files-with-matches": "-l", "--line-regexp": "-x", "--no-filename": "-h",
-    "--with-filename": "-H", "--perl-regexp": "-P",
-}  # fmt: skip
-_FLAGS: Final = "ivcnqoEFGPwxlLhHsraRy"
+# Files are always read as text (-a), and output is never buffered.
+_SYNTAX: Final = Syntax(
+    "i|y|ignore-case v|invert-match c|count n|line-number q|quiet|silent "
+    "o|only-matching E|extended-regexp F|fixed-strings G|basic-regexp P|perl-regexp "
+    "w|word-regexp x|line-regexp l|files-with-matches L|files-without-match "
+    "h|no-filename H|with-filename s|no-messages r|recursive R|dereference-recursive "
+    "a|text A|after-context= B|before-context= C|context= m|max-count= e|regexp= "
+    "f|file= include= color|colour=? line-buffered",
+    missing="b D d I T U V Z z binary binary-files byte-offset devices directories exclude "
+    "exclude-dir exclude-from group-separator initial-tab label no-group-separator "
+    "no-ignore-case null null-data",
+    status=2,
+    digits="C",
+)
 
 
 class _Options(NamedTuple):
@@ -44,53 +50,24 @@ class _Options(NamedTuple):
 
 
 def _parse(ctx: ShellContext, argv: Sequence[str]) -> _Options:
-    flags = set(_IMPLIED_FLAGS.get(argv[0], ""))
-    patterns: list[str] = []
-    operands: list[str] = []
-    included: list[str] = []
-    counts: dict[str, int] = {}
-    words = list(argv[1:])
-    while words:
-        word = words.pop(0)
-        word = _LONG.get(word, word)
-        if word == "--":
-            operands += words
-            break
-        if word.startswith("--include="):
-            included.append(word.partition("=")[2])
-        elif word.startswith(("--color", "--line-buffered", "--text")):
-            continue
-        elif len(word) < 2 or word[0] != "-":
-            operands.append(word)
-        elif re.fullmatch(r"-\d{1,9}", word):
-            counts["C"] = int(word[1:])
-        else:
-            letters = word[1:]
-            while letters:
-                letter, letters = letters[0], letters[1:]
-                if letter in "ABCmef":
-                    if not (letters or words):
-                        raise UsageError(f"option requires an argument -- '{letter}'")
-                    value, letters = letters or words.pop(0), ""
-                    if letter == "e":
-                        patterns.append(value)
-                    elif letter == "f":
-                        text = ctx.files.read(ctx.path(value)).decode("utf-8", "replace")
-                        patterns += text.splitlines()
-                    else:
-                        counts[letter] = whole_number(value) or 0
-                elif letter in _FLAGS:
-                    flags.add(letter)
-                else:
-                    operands.append(word)
-                    break
+    args = _SYNTAX.parse(argv)
+    if args.value("color") in ("always", "yes", "force"):
+        raise not_emulated("--color=always", 2)
+    patterns, operands = args.values("e"), args.operands
+    for name in args.values("f"):
+        patterns += ctx.files.read(ctx.path(name)).decode("utf-8", "replace").splitlines()
     if not patterns and operands:
         patterns = operands.pop(0).split("\n")
-    around = counts.get("C", 0)
+    around = args.number("C", 0)
     return _Options(
-        frozenset(flags), patterns, operands, counts.get("B", around), counts.get("A", around),
-        counts.get("m"), included,
-    )  # fmt: skip
+        frozenset((*args.flags, *_IMPLIED_FLAGS.get(argv[0], ""))),
+        patterns,
+        operands,
+        args.number("B", around),
+        args.number("A", around),
+        args.number("m", 0) if "m" in args else None,
+        args.values("include"),
+    )
 
 
 async def grep(ctx: ShellContext, argv: list[str]) -> int:
@@ -100,10 +77,12 @@ async def grep(ctx: ShellContext, argv: list[str]) -> int:
     if not options.patterns:
         ctx.err(COMMAND.usage)
         return 2
+    if options.most == 0:
+        return 1
     try:
         wanted = Pattern(
             "|".join(f"(?:{_pattern(each, flags)})" for each in options.patterns),
-            re.IGNORECASE if flags & {"i", "y"} else re.NOFLAG,
+            re.IGNORECASE if "i" in flags else re.NOFLAG,
         )
     except re.error as error:
         ctx.err(f"grep: {error}\n")

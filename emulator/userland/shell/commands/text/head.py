@@ -5,17 +5,23 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from podwire.emulator.userland.shell.commands.text.head_tail_options import parse_count
+from podwire.emulator.userland.shell.commands.text.head_tail_options import has_titles, parse_count
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import input_lines, read_input
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax(
+    "n|lines= c|bytes= q|quiet|silent v|verbose", missing="z zero-terminated", digits="n"
+)
 
 
 async def head(ctx: ShellContext, argv: list[str]) -> int:
     """Print the first lines or bytes; with a negative count, all but the last ones."""
-    count, names, octets = parse_count(argv)
+    args = _SYNTAX.parse(argv)
+    count, octets, _ = parse_count(args)
     status = 0
-    for index, name in enumerate(names or ["-"]):
-        if len(names) > 1:
+    for index, name in enumerate(args.operands or ["-"]):
+        if has_titles(args):
             ctx.out(f"{chr(10) if index else ''}==> {name} <==\n")
         await (_octets if octets else _lines)(ctx, name, count)
         status = status or ctx.status

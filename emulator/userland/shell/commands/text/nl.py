@@ -6,20 +6,24 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.input import input_lines, split_options
+from podwire.emulator.userland.shell.input import input_lines
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
+
+_SYNTAX: Final = Syntax(
+    "b|body-numbering= w|number-width= s|number-separator= v|starting-line-number= "
+    "i|line-increment=",
+    missing="d f h l n p footer-numbering header-numbering join-blank-lines no-renumber "
+    "number-format section-delimiter",
+)
 
 
 async def nl(ctx: ShellContext, argv: list[str]) -> int:
     """Number the lines; without -b a, empty ones have no number."""
-    names: list[str] = []
-    values = {"b": "t", "w": "6", "s": "\t", "v": "1", "i": "1"}
-    for letter, value in split_options(argv, "bwsvi"):
-        if not letter:
-            names.append(value)
-        elif letter in values:
-            values[letter] = value
-        else:
-            raise UsageError(f"invalid option -- '{letter}'")
+    args = _SYNTAX.parse(argv)
+    names = args.operands
+    values = {"b": "t", "w": "6", "s": "\t", "v": "1", "i": "1", **dict(args.options)}
+    if values["b"] not in ("a", "t", "n"):
+        raise not_emulated(f"-b {values['b']}")
     width, number, step = (whole_number(values[letter]) for letter in "wvi")
     if width is None or number is None or step is None or width > 1000:
         raise UsageError("invalid number")

@@ -5,25 +5,18 @@ from __future__ import annotations
 from itertools import zip_longest
 from typing import Final
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import all_lines, split_options
+from podwire.emulator.userland.shell.input import all_lines
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax("d|delimiters= s|serial", missing="z zero-terminated")
 
 
 async def paste(ctx: ShellContext, argv: list[str]) -> int:
     """Join the lines of files side by side, or with -s those of each file in one line."""
-    names: list[str] = []
-    separators, is_serial = "\t", False
-    for letter, value in split_options(argv, "d"):
-        match letter:
-            case "":
-                names.append(value)
-            case "d":
-                separators = value.replace("\\t", "\t").replace("\\n", "\n") or "\0"
-            case "s":
-                is_serial = True
-            case _:
-                raise UsageError(f"invalid option -- '{letter}'")
+    args = _SYNTAX.parse(argv)
+    names, is_serial = args.operands, "s" in args
+    separators = args.value("d", "\t").replace("\\t", "\t").replace("\\n", "\n") or "\0"
     if not is_serial and names.count("-") > 1:
         # ``paste - -`` puts the lines of standard input in columns.
         lines = await all_lines(ctx, (), "paste")

@@ -6,15 +6,22 @@ from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.input import all_lines, input_lines
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAXES: Final = {
+    "rev": Syntax(missing="h V"),
+    "tac": Syntax(missing="b r s before regex separator"),
+}
 
 
 async def rev(ctx: ShellContext, argv: list[str]) -> int:
     """Print the lines in the other direction."""
+    names = _SYNTAXES[argv[0]].parse(argv).operands
     if argv[0] == "tac":
-        lines = await all_lines(ctx, argv[1:], "tac")
+        lines = await all_lines(ctx, names, "tac")
         ctx.out("".join(f"{line}\n" for line in reversed(lines)))
         return ctx.status
-    async for line in input_lines(ctx, argv[1:], "rev"):
+    async for line in input_lines(ctx, names, "rev"):
         ctx.out(line[::-1] + "\n")
         await ctx.stdout.drain()
     return ctx.status

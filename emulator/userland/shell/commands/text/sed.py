@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax
+
+# Output is never buffered (-u).
+_SYNTAX: Final = Syntax(
+    "n|quiet|silent E|r|regexp-extended e|expression= f|file= i|in-place=? u|unbuffered",
+    missing="l s z debug follow-symlinks line-length null-data posix sandbox separate",
+)
 
 
 async def sed(ctx: ShellContext, argv: list[str]) -> int:
@@ -13,54 +20,22 @@ async def sed(ctx: ShellContext, argv: list[str]) -> int:
     from podwire.emulator.userland.shell.sed.parse import parse
     from podwire.emulator.userland.shell.sed.run import Editor
 
-    words = list(argv[1:])
+    args = _SYNTAX.parse(argv)
+    flags, names, suffix = args.flags, args.operands, args.value("i", "")
     scripts: list[str] = []
-    names: list[str] = []
-    flags: set[str] = set()
-    suffix = ""
-    while words:
-        word = words.pop(0)
-        if word == "--":
-            names += words
-            break
-        if word in _LONG:
-            word = _LONG[word]
-        if word.startswith("--expression="):
-            scripts.append(word.partition("=")[2])
-            continue
-        if len(word) < 2 or word[0] != "-":
-            names.append(word)
-            continue
-        letters = word[1:]
-        while letters:
-            letter, letters = letters[0], letters[1:]
-            if letter in "ef":
-                if not (letters or words):
-                    ctx.err(COMMAND.usage)
-                    return 1
-                value, letters = letters or words.pop(0), ""
-                if letter == "f":
-                    try:
-                        value = ctx.files.read(ctx.path(value)).decode("utf-8", "surrogateescape")
-                    except OSError as error:
-                        ctx.err(f"sed: {value}: {os_error_text(error)}\n")
-                        return 1
-                scripts.append(value.removesuffix("\n"))
-            elif letter == "i":
-                suffix, letters = letters, ""
-                flags.add(letter)
-            elif letter in "nErsuz":
-                flags.add(letter)
-            else:
-                ctx.err(f"sed: invalid option -- '{letter}'\n{COMMAND.usage}")
-                return 1
+    for letter, value in args.options:
+        if letter == "e":
+            scripts.append(value.removesuffix("\n"))
+        elif letter == "f":
+            script = ctx.files.read(ctx.path(value)).decode("utf-8", "surrogateescape")
+            scripts.append(script.removesuffix("\n"))
     if not scripts:
         if not names:
             ctx.err(COMMAND.usage)
             return 1
         scripts.append(names.pop(0))
     try:
-        commands = parse("\n".join(scripts), extended=bool(flags & {"E", "r"}))
+        commands = parse("\n".join(scripts), extended="E" in flags)
         editor = Editor(ctx, commands, is_quiet="n" in flags)
         if "i" in flags:
             return await editor.edit_files(names, suffix)
@@ -70,10 +45,6 @@ async def sed(ctx: ShellContext, argv: list[str]) -> int:
         return 1
 
 
-_LONG: Final = {
-    "--quiet": "-n", "--silent": "-n", "--regexp-extended": "-E", "--in-place": "-i",
-    "--expression": "-e", "--file": "-f",
-}  # fmt: skip
 COMMAND: Final = Command(
     sed,
     usage="Usage: sed [-i[SUFFIX]nE] [-f FILE]... [-e SCRIPT]... [SCRIPT] [FILE]...\n",

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.input import all_lines, split_options
+from podwire.emulator.userland.shell.input import all_lines
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -30,6 +31,16 @@ _MONTHS: Final = [
     "NOV",
     "DEC",
 ]
+# -S and -T only tune the real tool's use of memory and temporary files.
+_SYNTAX: Final = Syntax(
+    "b|ignore-leading-blanks c|check|check d|dictionary-order f|ignore-case "
+    "g|general-numeric-sort h|human-numeric-sort M|month-sort n|numeric-sort "
+    "r|reverse s|stable u|unique V|version-sort k|key= t|field-separator= o|output= "
+    "S|buffer-size= T|temporary-directory=",
+    missing="C i m R z batch-size compress-program debug files0-from ignore-nonprinting merge "
+    "parallel random-sort random-source sort zero-terminated",
+    status=2,
+)
 
 
 class _Key(NamedTuple):
@@ -93,25 +104,10 @@ def _order(text: str, flags: str) -> Any:
 
 async def sort(ctx: ShellContext, argv: list[str]) -> int:
     """Print the sorted lines."""
-    names: list[str] = []
-    given: list[str] = []
-    flags, separator, target = "", "", ""
-    for letter, value in split_options(argv, "ktoST"):
-        match letter:
-            case "":
-                names.append(value)
-            case "k":
-                given.append(value)
-            case "t":
-                separator = value.replace("\\t", "\t")
-            case "o":
-                target = value
-            case "S" | "T" | "z":
-                pass
-            case _ if letter in "bcdfghiMnrsuV":
-                flags += letter
-            case _:
-                raise UsageError(f"invalid option -- '{letter}'")
+    args = _SYNTAX.parse(argv)
+    names, given, target = args.operands, args.values("k"), args.value("o", "")
+    flags = "".join(args.flags - set("ktoST"))
+    separator = args.value("t", "").replace("\\t", "\t")
     keys = [_key(text, flags) for text in given]
     lines = await all_lines(ctx, names, "sort")
 
@@ -121,7 +117,7 @@ async def sort(ctx: ShellContext, argv: list[str]) -> int:
         ]
 
     if "c" in flags:
-        return _check(ctx, lines, [orders(line) for line in lines])
+        return _check(ctx, lines, [orders(line) for line in lines], flags)
     if "u" in flags:
         unique: dict[str, str] = {}
         for line in lines:
@@ -146,10 +142,13 @@ async def sort(ctx: ShellContext, argv: list[str]) -> int:
     return 2 if ctx.status else 0
 
 
-def _check(ctx: ShellContext, lines: Sequence[str], orders: Sequence[list[Any]]) -> int:
+def _check(ctx: ShellContext, lines: Sequence[str], orders: Sequence[list[Any]], flags: str) -> int:
     """``-c``: name the first line that is not in order."""
     for index in range(1, len(lines)):
-        if orders[index - 1] > orders[index]:
+        before, after = orders[index - 1], orders[index]
+        if (before < after if "r" in flags else before > after) or (
+            "u" in flags and before == after
+        ):
             ctx.err(f"sort: -:{index + 1}: disorder: {lines[index]}\n")
             return 1
     return 0

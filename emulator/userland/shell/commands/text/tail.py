@@ -3,41 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import pairwise
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from podwire.emulator.userland.shell.commands.text.head_tail_options import parse_count
+from podwire.emulator.userland.shell.commands.text.head_tail_options import has_titles, parse_count
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.input import PART_BYTES, input_lines, read_input
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
+from podwire.emulator.userland.shell.options import Arguments, Syntax
 
 # How often ``tail -f`` looks for new lines, as the real program does.
 FOLLOW_S: Final = 1.0
+_SYNTAX: Final = Syntax(
+    "n|lines= c|bytes= q|quiet|silent v|verbose f|follow F s|sleep-interval=",
+    missing="z max-unchanged-stats pid retry zero-terminated",
+    digits="n",
+)
 
 
 async def tail(ctx: ShellContext, argv: list[str]) -> int:
     """Print the last lines or bytes; -f follows appended data."""
-    words, follows = [], False
-    for word in argv:
-        if word in ("-f", "-F", "--follow", "-fn", "-Fn"):
-            follows = True
-            word = "-n" if word.endswith("n") else ""
-        if word:
-            words.append(word)
-    is_from_start = any(
-        word.startswith("+") and before in ("-n", "-c") for before, word in pairwise(words)
-    ) or any(word.startswith(("-n+", "-c+")) for word in words)
-    words = [word.replace("-n+", "-n").replace("-c+", "-c") for word in words]
-    count, names, octets = parse_count(words)
+    args = _SYNTAX.parse(argv)
+    names, follows = args.operands, "f" in args or "F" in args
+    count, octets, is_from_start = parse_count(args)
+    interval_s = max(args.seconds("s", FOLLOW_S), 0.01)
     sizes = {name: _size(ctx, name) for name in names} if follows else {}
     for index, name in enumerate(names or ["-"]):
-        if len(names) > 1:
+        if has_titles(args):
             ctx.out(f"{chr(10) if index else ''}==> {name} <==\n")
         await _print_end(ctx, name, count, octets=octets, is_from_start=is_from_start)
     if follows and names:
-        await _follow(ctx, names, sizes)
+        await _follow(ctx, args, sizes, interval_s)
     return ctx.status
 
 
@@ -77,19 +71,22 @@ def _size(ctx: ShellContext, name: str) -> int:
         return 0
 
 
-async def _follow(ctx: ShellContext, names: Sequence[str], sizes: dict[str, int]) -> None:
+async def _follow(
+    ctx: ShellContext, args: Arguments, sizes: dict[str, int], interval_s: float
+) -> None:
     """Print what is added to the files, until a signal comes."""
+    names = args.operands
     shown = names[-1]
     while True:
         await ctx.stdout.drain()
-        await asyncio.sleep(FOLLOW_S)
+        await asyncio.sleep(interval_s)
         for name in names:
             size = _size(ctx, name)
             if size < sizes[name]:
                 ctx.err(f"tail: {name}: file truncated\n")
                 sizes[name] = 0
             while size > sizes[name]:
-                if len(names) > 1 and name != shown:
+                if has_titles(args) and name != shown:
                     ctx.out(f"\n==> {name} <==\n")
                 shown = name
                 try:

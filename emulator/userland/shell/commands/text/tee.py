@@ -5,12 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
-from podwire.emulator.userland.shell.input import parse_flags, read_input
+from podwire.emulator.userland.shell.input import read_input
+from podwire.emulator.userland.shell.options import Syntax
+
+_SYNTAX: Final = Syntax("a|append", missing="i p ignore-interrupts output-error")
 
 
 async def tee(ctx: ShellContext, argv: list[str]) -> int:
     """Copy standard input to each file and to standard output."""
-    flags, names = parse_flags(argv, "ai")
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
     try:
         for name in names:
             ctx.files.write(ctx.path(name), b"", append="a" in flags)

@@ -8,7 +8,8 @@ from typing import Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.escapes import unescape_printf
-from podwire.emulator.userland.shell.input import parse_flags, read_input
+from podwire.emulator.userland.shell.input import read_input
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 _CLASSES: Final = {
     "alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": "\t ", "digit": "0-9", "lower": "a-z",
@@ -16,6 +17,9 @@ _CLASSES: Final = {
     "cntrl": "\0-\x1f\x7f", "graph": "!-~", "print": " -~",
 }  # fmt: skip
 _ITEM = re.compile(r"\[:([a-z]+):\]|\[=(.)=\]|(\\[0-7]{1,3}|\\.|.)(?:-(\\[0-7]{1,3}|\\.|.))?", re.S)
+_SYNTAX: Final = Syntax(
+    "c|C|complement d|delete s|squeeze-repeats t|truncate-set1", most=2, in_order=True
+)
 
 
 def _characters(text: str) -> list[int]:
@@ -40,10 +44,13 @@ def _characters(text: str) -> list[int]:
 
 async def tr(ctx: ShellContext, argv: list[str]) -> int:
     """Replace, delete or squeeze characters of standard input."""
-    flags, sets = parse_flags(argv, "cCdst")
+    args = _SYNTAX.parse(argv)
+    flags, sets = args.flags, args.operands
     if not sets or (len(sets) < 2 and not flags & {"d", "s"}):
         ctx.err(COMMAND.usage)
         return 1
+    if len(sets) > 1 and "d" in flags and "s" not in flags:
+        raise OptionError(f"extra operand '{sets[1]}'")
     first = _characters(sets[0])
     if flags & {"c", "C"}:
         first = [byte for byte in range(256) if byte not in set(first)]
@@ -51,7 +58,7 @@ async def tr(ctx: ShellContext, argv: list[str]) -> int:
     deleted = bytes(first) if "d" in flags else b""
     table = bytes(range(256))
     if second and not deleted:
-        targets = second + [second[-1]] * (len(first) - len(second))
+        targets = second + [second[-1]] * (0 if "t" in flags else len(first) - len(second))
         changed = dict(zip(first, targets, strict=False))
         table = bytes(changed.get(byte, byte) for byte in range(256))
     squeezed = None

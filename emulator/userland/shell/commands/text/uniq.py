@@ -4,25 +4,24 @@ from __future__ import annotations
 
 from typing import Final
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.input import input_lines, split_options
+from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.input import input_lines
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
+
+_SYNTAX: Final = Syntax(
+    "c|count d|repeated u|unique i|ignore-case f|skip-fields=",
+    missing="D s w z all-repeated check-chars group skip-chars zero-terminated",
+    most=2,
+)
 
 
 async def uniq(ctx: ShellContext, argv: list[str]) -> int:
     """Print each line that differs from the one before; -d only repeated ones, -u the others."""
-    names: list[str] = []
-    flags: set[str] = set()
-    fields = 0
-    for letter, value in split_options(argv, "f"):
-        if not letter:
-            names.append(value)
-        elif letter == "f":
-            fields = whole_number(value) or 0
-        elif letter in "cdui":
-            flags.add(letter)
-        else:
-            raise UsageError(f"invalid option -- '{letter}'")
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
+    fields = args.number("f", 0)
+    if len(names) > 1:
+        raise not_emulated("an output file")
     previous: str | None = None
     count = 0
 
@@ -36,7 +35,7 @@ async def uniq(ctx: ShellContext, argv: list[str]) -> int:
         if previous is not None and is_wanted:
             ctx.out(f"{count:7d} {previous}\n" if "c" in flags else f"{previous}\n")
 
-    async for line in input_lines(ctx, names[:1], "uniq"):
+    async for line in input_lines(ctx, names, "uniq"):
         if previous is not None and compared(line) == compared(previous):
             count += 1
             continue

@@ -5,18 +5,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.input import parse_flags, read_input
+from podwire.emulator.userland.shell.input import read_input
+from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
 # The bytes that continue a character of UTF-8 are no characters.
 _CONTINUING: Final = bytes(range(0x80, 0xC0))
+_SYNTAX: Final = Syntax("l|lines w|words c|bytes m|chars L|max-line-length", missing="files0-from")
 
 
 async def wc(ctx: ShellContext, argv: list[str]) -> int:
     """Count lines, words and bytes."""
-    flags, names = parse_flags(argv, "lwcmL")
+    args = _SYNTAX.parse(argv)
+    flags, names = args.flags, args.operands
     chosen = [letter for letter in "lwmcL" if letter in flags] or ["l", "w", "c"]
     total = [0] * len(chosen)
     width = _width(ctx, names, len(chosen))

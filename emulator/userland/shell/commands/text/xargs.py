@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
 from podwire.emulator.userland.shell.input import read_input
+from podwire.emulator.userland.shell.options import Syntax
 from podwire.emulator.userland.shell.run import EXIT_NOT_FOUND, run_command
 
 if TYPE_CHECKING:
@@ -19,26 +21,24 @@ MAX_INPUT_BYTES: Final = 8 * 1024 * 1024
 MAX_WORDS: Final = 5000
 _WORD = re.compile(r"""(?:[^\s'"\\]|\\.|'[^'\n]*'|"[^"\n]*")+""", re.DOTALL)
 _QUOTED = re.compile(r"""\\(.)|'([^'\n]*)'|"([^"\n]*)\"""", re.DOTALL)
+_SYNTAX: Final = Syntax(
+    "0|null r|no-run-if-empty t|verbose n|max-args= L|max-lines= I= P|max-procs= d|delimiter=",
+    missing="a E e i l o p s x arg-file eof exit interactive max-chars open-tty "
+    "process-slot-var replace show-limits",
+    in_order=True,
+)
+# The limit of commands that run concurrently with -P.
+MAX_PARALLEL: Final = 256
 
 
 async def xargs(ctx: ShellContext, argv: list[str]) -> int:
     """Run a command with the words of the input as additional arguments."""
-    words = list(argv[1:])
-    values = {"n": "", "L": "", "I": "", "P": "", "d": "", "s": ""}
-    flags: set[str] = set()
-    while words and len(words[0]) > 1 and words[0][0] == "-":
-        word = words.pop(0)
-        if word == "--":
-            break
-        letters = {"--no-run-if-empty": "r", "--null": "0"}.get(word, word[1:])
-        while letters:
-            letter, letters = letters[0], letters[1:]
-            if letter in values:
-                values[letter] = letters or (words.pop(0) if words else "")
-                break
-            if letter not in "0rtp":
-                raise UsageError(f"invalid option -- '{letter}'")
-            flags.add(letter)
+    args = _SYNTAX.parse(argv)
+    words, flags = args.operands, args.flags
+    values = {letter: args.value(letter, "") for letter in "nLId"}
+    for letter in "nL":
+        args.number(letter, 1, least=1)
+    workers = min(args.number("P", 1) or MAX_PARALLEL, MAX_PARALLEL)
     data = bytearray()
     async for part in read_input(ctx, (), "xargs"):
         data += part
@@ -47,22 +47,23 @@ async def xargs(ctx: ShellContext, argv: list[str]) -> int:
     text = data.decode("utf-8", "surrogateescape")
     delimiter = "\0" if "0" in flags else values["d"].replace("\\n", "\n")
     command = words or ["echo"]
-    status = 0
-    for group in _groups(text, delimiter, values):
-        if values["I"]:
-            line = [word.replace(values["I"], group[0]) for word in command]
-        elif not group and "r" in flags:
-            continue
-        else:
-            line = [*command, *group]
-        if "t" in flags:
-            ctx.err(" ".join(line) + "\n")
-        result = await run_command(ctx, line)
-        if result == EXIT_NOT_FOUND:
-            return result
-        if result:
-            status = 123
-    return status
+    groups = _groups(text, delimiter, values)
+    results: set[int] = set()
+
+    async def work() -> None:
+        while EXIT_NOT_FOUND not in results and (group := next(groups, None)) is not None:
+            if values["I"]:
+                line = [word.replace(values["I"], group[0]) for word in command]
+            elif not group and "r" in flags:
+                continue
+            else:
+                line = [*command, *group]
+            if "t" in flags:
+                ctx.err(" ".join(line) + "\n")
+            results.add(await run_command(ctx.redirected(), line))
+
+    await (work() if workers == 1 else asyncio.gather(*(work() for _ in range(workers))))
+    return EXIT_NOT_FOUND if EXIT_NOT_FOUND in results else 123 if any(results) else 0
 
 
 def _groups(text: str, delimiter: str, values: dict[str, str]) -> Iterator[list[str]]:
