@@ -214,6 +214,12 @@ class Commands:
         """Make commands of the table available."""
         self._installed |= set(names)
 
+    def uninstall(self, names: list[str]) -> bool:
+        """Undo ``install``; returns False if a command remains only because the image has it."""
+        built_in = [name for name in names if name not in self._installed and self.find(name)]
+        self._installed -= set(names)
+        return not built_in
+
     def find(self, name: str) -> Command | None:
         """The command of this name, or None."""
         if name in self._extra or name not in COMMANDS:

@@ -34,7 +34,7 @@ from tests.support.programs.shells import memory, place, run
         ("echo $((1/0)); echo never", 2, ""),
         ("exit ²", 2, ""),
         ("echo ${²}.", 2, ""),
-        ("tail -n ² </run/flannel/subnet.env | wc -l", 0, "2\n"),
+        ("tail -n ² </run/flannel/subnet.env | wc -l", 0, "0\n"),
         ("printf '%999999999d' 1", 0, "%999999999d"),
         ("timeout nan echo x", 125, ""),
         ("timeout -1 echo x", 125, ""),

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
-from podwire.emulator.userland.shell.options import OptionError, Syntax
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 # The commands of packages, by their names in Debian, Alpine and CentOS.
 _PACKAGES: Final = {
@@ -63,6 +63,11 @@ async def manage(ctx: ShellContext, argv: list[str]) -> int:
         if tool == "apt" and verb == "update" and packages:
             raise OptionError("The update command takes no arguments", 100)
         out("Reading package lists... Done\n" if tool == "apt" and verb == "update" else "")
+        return 0
+    if verb in ("remove", "purge", "del"):
+        for package in packages:
+            if not ctx.commands.uninstall(_COMMANDS.get(package, [])):
+                raise not_emulated(f"removing {package}, which is part of the image,")
         return 0
     if verb not in _INSTALL:
         ctx.err(f"{argv[0]}: {verb or 'no command'}: only 'update' and 'install' are emulated\n")

@@ -142,6 +142,12 @@ async def _search(
 
     async for line in input_lines(ctx, [name], "grep"):
         number += 1
+        if matched == options.most:
+            # Only the context after the last match is left.
+            show(number, line, "-")
+            if number - last_shown >= options.after:
+                break
+            continue
         match = wanted.search(line)
         if (match is not None) == ("v" in flags):
             if last_shown and number - last_shown <= options.after and matched:
@@ -171,7 +177,7 @@ async def _search(
                 show(number, line, ":")
             await ctx.stdout.drain()
         last_shown = number
-        if options.most is not None and matched >= options.most:
+        if matched == options.most and ("c" in flags or not options.after):
             break
     if "c" in flags and not lists:
         ctx.out(f"{prefix}{':' if prefix else ''}{matched}\n")
