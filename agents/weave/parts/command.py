@@ -91,6 +91,9 @@ def weave_command(dataplane: Dataplane) -> Command:
 
 
 async def _run(ctx: ShellContext, words: list[str], api: _Client, dataplane: Dataplane) -> int:
+    # Upstream's script then skips its Docker container; here it always runs on the node.
+    if words[:1] == ["--local"]:
+        words = words[1:]
     match words:
         case ["status"]:
             ctx.out(f"\n{await api.call('GET', '/status')}\n")
