@@ -14,13 +14,13 @@ from podwire.agents.calico.ctl.core import documents
 from podwire.agents.calico.ctl.core.columns import Cluster, table_rows
 from podwire.agents.calico.ctl.core.tables import columns
 from podwire.agents.calico.resources import gojson
+from podwire.agents.calico.resources.effective_fields import warnings_about
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
     DatastoreError,
     DoesNotExistError,
 )
 from podwire.agents.calico.resources.kinds import KINDS, Kind, kind_named, name_of
-from podwire.agents.calico.resources.unenforced import unenforced
 from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
@@ -339,8 +339,8 @@ class Commands:
         return 1
 
     def _warn(self, resource: Resource) -> None:
-        """Print warnings about parts of a resource that are not enforced."""
-        for text in unenforced(resource):
+        """Print warnings about parts of a resource that have no effect."""
+        for text in warnings_about(resource):
             self._console.err(f"WARNING: {text}\n")
 
     def _wanted(self, verb: str, args: argparse.Namespace) -> list[Resource]:

@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.calico.ipam.ipam import Ipam
 from podwire.agents.calico.kubecontrollers.node import InformerView, NodeController
 from podwire.agents.calico.kubecontrollers.policy import PolicyController
+from podwire.agents.calico.kubecontrollers.warning_events import WarningEvents
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.emulator.base.notices import API_SERVER, ETCD
+from podwire.emulator.kube.client.events import EventRecorder
 from podwire.emulator.kube.client.informer import SharedInformers
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.etcd.client import EtcdClient
@@ -73,3 +75,7 @@ async def run_kubecontrollers(config: KubeControllersConfig, env: RoleEnv) -> No
             group.create_task(policies.run(), name="kube-controllers.policies")
             await informers.wait_synced()
             group.create_task(nodes.run(), name="kube-controllers.nodes")
+            recorder = EventRecorder(client, env.clock, "calico-kube-controllers", log=env.log)
+            warnings = WarningEvents(datastore, recorder, env.log)
+            group.create_task(recorder.run(), name="kube-controllers.events")
+            group.create_task(warnings.run(), name="kube-controllers.warnings")

@@ -64,6 +64,7 @@ async def start_node(
     It can run on all nodes concurrently, and runs at every start.
     """
     await _ensure_cluster_information(resources, rng)
+    await _ensure_felix_configuration(resources)
     if facts.pool_cidr:
         await _ensure_pool(facts, resources)
     node = await _ensure_node(facts, resources)
@@ -86,6 +87,17 @@ async def _ensure_cluster_information(resources: ResourceClient, rng: random.Ran
         }
         try:
             await resources.create(new_resource("ClusterInformation", "default", spec))
+        except AlreadyExistsError:
+            return
+
+
+async def _ensure_felix_configuration(resources: ResourceClient) -> None:
+    try:
+        await resources.get("FelixConfiguration", "default")
+    except DoesNotExistError:
+        spec = {"logSeverityScreen": "Info", "reportingInterval": "0s"}
+        try:
+            await resources.create(new_resource("FelixConfiguration", "default", spec))
         except AlreadyExistsError:
             return
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from podwire.agents.calico.resources.effective_fields import warnings_about
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
 from podwire.agents.calico.resources.kinds import spec_of
 from podwire.agents.calico.resources.known_fields import Path, unknown_paths
-from podwire.agents.calico.resources.unenforced import reject_unsupported_rules, unenforced
+from podwire.agents.calico.resources.unenforced import reject_unsupported_rules
 from podwire.agents.calico.resources.validation.pool import (
     check_changed_pool,
     check_overlap,
@@ -52,7 +53,7 @@ def _validate(new: Resource, old: Resource | None, others: Iterable[Resource]) -
     except ValidationError as error:
         broken = error.fields
     # With generateName, admission runs before the name is generated.
-    warnings = unenforced(new) if new["metadata"].get("name") else ()
+    warnings = warnings_about(new) if new["metadata"].get("name") else ()
     return Findings(tuple(unknown_paths(new)), broken, warnings)
 
 

@@ -53,7 +53,7 @@ _FILTER_RULE: Final[Shape] = {
     "operations": None,
 }
 # FelixConfiguration and KubeControllersConfiguration are left out: they have hundreds of fields,
-# most of which have no effect here, so any field is accepted.
+# most of which have no effect here, so any field is accepted; see ``effective_fields``.
 SPECS: Final[Mapping[str, Shape]] = {
     "IPPool": {
         **_leaves("cidr ipipMode vxlanMode natOutgoing disabled disableBGPExport blockSize"),
