@@ -307,6 +307,13 @@ class NodeNetwork:
         """
         return None
 
+    def annotations(self) -> Mapping[str, str]:
+        """Return the network's annotations of this Node; an empty value removes one.
+
+        The kubelet calls this every second.
+        """
+        return {}
+
     def detours(self) -> Mapping[str, str]:
         """Map each node that is not directly reachable to the node that forwards its packets."""
         return {}
@@ -351,6 +358,15 @@ class ControlPlaneNetwork:
     rules: Sequence[Mapping[str, Any]] = ()
     # The control plane is ready when each of these has called ``daemon_env(name).ready()``.
     controllers: Sequence[str] = ()
+    # If False, each NetworkPolicy draws a warning that it has no effect.
+    enforces_policies: bool = False
+
+    def annotation_problem(self, kind: str, key: str, value: str) -> str:
+        """Return why an annotation has no effect, for a warning; "" if the network implements it.
+
+        Only the annotations of well-known network plugins are passed, such as those for bandwidth.
+        """
+        return "it is not emulated on this pod network"
 
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
         """Run until cancelled, or until there is nothing more to do."""

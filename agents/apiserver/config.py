@@ -157,3 +157,5 @@ class ApiServerConfig:
     component_key: str = field(default="", repr=False)
     # The source of TOPOLOGY_PATH; None for a server outside a Podwire cluster.
     topology_events: TopologyEvents | None = None
+    # Returns warnings about the parts of an object of a kind that the cluster's network ignores.
+    not_emulated: Callable[[str, Object], tuple[str, ...]] = lambda kind, obj: ()

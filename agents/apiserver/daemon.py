@@ -155,7 +155,7 @@ async def serve_at(
     objects.hooks.by_directory[SERVICE.directory] = service_hooks
     objects.hooks.by_directory[CUSTOM_RESOURCE_DEFINITION.directory] = definition_hooks
     objects.hooks.custom_resources = CustomResourceHooks(objects, definition_hooks)
-    rest = Rest(objects)
+    rest = Rest(objects, config.not_emulated)
     definitions = Definitions(registry, config.storage_roots)
 
     def sync_definitions() -> None:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.base.eras import ControllerBehavior
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.config import KubeConfig
 
 
@@ -59,3 +60,5 @@ class ControllersConfig:
     """Makes the client of the API server, with the arguments of ``RestClient``."""
     controllers: tuple[str, ...] = CONTROLLERS
     """Which controllers run: folders of this package, or modules elsewhere (see ``table``)."""
+    not_emulated: Callable[[str, Object], tuple[str, ...]] = lambda kind, obj: ()
+    """Returns warnings about the parts of an object that the cluster's network ignores."""

@@ -61,6 +61,7 @@ CONTROLLERS: Final = (
     "endpointslice",
     "endpointslicemirroring",
     "sctp",
+    "notemulated",
     "loadbalancer",
     "announcer",
     "ingress",

@@ -110,6 +110,8 @@ class FlannelConfig:
     servers: ServerNetwork | None = None
     # Is entered for reading all leases, which may have to wait.
     reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
+    # Gets the value of the node's lease when the subnet file is written.
+    on_lease: Callable[[LeaseAttrs], None] = lambda attrs: None
 
     def __post_init__(self) -> None:
         """Check the margin as flannel does."""
@@ -292,6 +294,7 @@ class _Flanneld:
             self._config.ip_masq,
         )
         _write_atomically(self._config.subnet_file, env.text())
+        self._config.on_lease(self._attrs)
         if self._config.docker_opts_file:
             _write_atomically(self._config.docker_opts_file, docker_options(env, combined=False))
 

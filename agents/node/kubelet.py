@@ -39,6 +39,10 @@ def kubelet_config(
     faults: NodeFaults,
 ) -> KubeletConfig:
     """Derive the kubelet's settings from the node's; ``KubeletConfig`` describes the functions."""
+
+    def with_network() -> Mapping[str, str]:
+        return {**pods.annotations(), **annotations()}
+
     return KubeletConfig(
         node_name=config.kubernetes_name,
         host_name=config.name,
@@ -61,7 +65,7 @@ def kubelet_config(
         images=config.images,
         network_up=pods.network_up,
         until_reachable=until_reachable,
-        annotations=annotations,
+        annotations=with_network if config.era.network_annotates_nodes else annotations,
         on_host_ports=on_host_ports,
         on_pods_changed=faults.pods_changed,
         before_containers=faults.until_announced,

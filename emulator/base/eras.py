@@ -158,6 +158,8 @@ class Era(NamedTuple):
     calico_annotates_pods: bool = True
     # LoadBalancer Services get addresses by default, as with MetalLB.
     has_default_balancer_pool: bool = True
+    # Not flannel 0.7 and Calico 3.1, which ran on etcd alone: Nodes show their network's addresses.
+    network_annotates_nodes: bool = True
 
 
 _EXTENSIONS: Final = (
@@ -205,6 +207,7 @@ KUBEADM_2018: Final = Era(
     ),
     login="centos",
     calico_annotates_pods=False,
+    network_annotates_nodes=False,
     has_default_balancer_pool=False,
 )
 COREOS_2017: Final = Era(
@@ -254,6 +257,7 @@ COREOS_2017: Final = Era(
     KUBEADM_2018.tools._replace(docker="1.12.6", kubectl="1.5"),
     login="core",
     has_vagrant_laptop=True,
+    network_annotates_nodes=False,
     has_default_balancer_pool=False,
 )
 ERAS: Final = {era.name: era for era in (MODERN, KUBEADM_2018, COREOS_2017)}

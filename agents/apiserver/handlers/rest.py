@@ -36,8 +36,11 @@ if TYPE_CHECKING:
 class Rest:
     """Parses requests, calls ``Objects`` and writes responses."""
 
-    def __init__(self, objects: Objects) -> None:
+    def __init__(
+        self, objects: Objects, not_emulated: Callable[[str, Object], tuple[str, ...]]
+    ) -> None:
         self.objects = objects
+        self._not_emulated = not_emulated
         self._cache = objects.cache
         self._pages = ListPages(objects.rng)
         self._workers = objects.workers
@@ -144,6 +147,8 @@ class Rest:
             call.resource.strategy,
             self.objects.group_admission.verdict(call.resource, obj).warnings,
         )
+        if not call.subresource:
+            found += self._not_emulated(call.resource.kind, obj)
         is_declared = strategy.has_generation and strategy.advises_on_update
         if not is_new and (call.subresource or not is_declared):
             return found

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.kubecontrollers.core.changes import Changes
 from podwire.agents.calico.kubecontrollers.core.mirroring import PREFIXES, Cluster, Writes, plan
+from podwire.agents.calico.resources.annotations import requested_bgp
 from podwire.agents.calico.resources.errors import (
     AlreadyExistsError,
     DatastoreError,
@@ -92,8 +93,13 @@ class PolicyController:
     def _node_changed(
         self, event: str, old: dict[str, Any] | None, new: dict[str, Any] | None
     ) -> None:
-        # Only labels matter; a node's status changes all the time.
-        if old is None or new is None or labels_of(old) != labels_of(new):
+        # Only labels and BGP annotations matter; a node's status changes all the time.
+        if (
+            old is None
+            or new is None
+            or labels_of(old) != labels_of(new)
+            or requested_bgp(old) != requested_bgp(new)
+        ):
             self._owner_changed(event, old, new)
 
     def _keys_changed(self, keys: tuple[str, ...]) -> None:

@@ -8,6 +8,7 @@ from podwire.agents.apiserver.config import StorageRoot, Verdict
 from podwire.agents.calico.resources import crds
 from podwire.agents.calico.resources import kinds as resources
 from podwire.agents.calico.resources.admission import admit
+from podwire.agents.calico.resources.annotations import annotation_problem
 from podwire.agents.pod_network import ControlPlaneNetwork
 
 if TYPE_CHECKING:
@@ -23,6 +24,7 @@ class CalicoControlPlane(ControlPlaneNetwork):
     """See ``ControlPlaneNetwork``."""
 
     controllers = (CONTROLLERS,)
+    enforces_policies = True
     rules = (
         {"apiGroups": [""], "resources": ["namespaces"], "verbs": ["get"]},
         # The CNI plugin writes down a pod's address.
@@ -40,6 +42,11 @@ class CalicoControlPlane(ControlPlaneNetwork):
         self.definitions = crds.definitions()
         self.storage_roots = {crds.GROUP: StorageRoot(resources.ROOT, resources.API_VERSION)}
         self.admissions = {crds.GROUP: calico_admission}
+
+    def annotation_problem(self, kind: str, key: str, value: str) -> str:
+        """See ``ControlPlaneNetwork.annotation_problem``."""
+        problem = annotation_problem(kind, key, value)
+        return super().annotation_problem(kind, key, value) if problem is None else problem
 
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
         """Run Calico's own controllers alongside Kubernetes'."""

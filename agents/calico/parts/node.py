@@ -30,8 +30,9 @@ from podwire.agents.calico.node.startup import NodeFacts, start_node
 from podwire.agents.calico.node.tunnel import TunnelAddresses
 from podwire.agents.calico.parts.bird import NodeBird
 from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
+from podwire.agents.calico.resources.annotations import reported_annotations
 from podwire.agents.calico.resources.errors import AlreadyExistsError, DatastoreError
-from podwire.agents.calico.resources.kinds import new_resource
+from podwire.agents.calico.resources.kinds import new_resource, resource_key
 from podwire.agents.calico.store.client import ResourceClient
 from podwire.agents.calico.store.datastore import EtcdDatastore
 from podwire.agents.calico.store.mirror import Mirror
@@ -46,6 +47,8 @@ from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
@@ -109,6 +112,7 @@ class CalicoNetwork(NodeNetwork):
         birdc = client_command(socket)
         calicoctl = calicoctl_command(self._datastore, env.clock, env.rng, socket)
         self.commands = {"birdc": birdc, "birdcl": birdc, "calicoctl": calicoctl}
+        self._node_key = resource_key("Node", config.kubernetes_name)
         # One copy of the datastore for all daemons of this node.
         prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name))
         self._mirror = Mirror(self._datastore, prefixes, None, env.log)
@@ -219,6 +223,13 @@ class CalicoNetwork(NodeNetwork):
     async def _run_bird(self, daemon_env: DaemonEnv) -> None:
         await self._programmed.wait()
         await self._bird.run(daemon_env("bird"))
+
+    def annotations(self) -> Mapping[str, str]:
+        """The addresses of Calico's Node, from when pods can start: one write reports both."""
+        node = self._mirror.items.get(self._node_key)
+        if node is None or not self._programmed.is_set() or not isinstance(node.value, dict):
+            return {}
+        return reported_annotations(node.value)
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeBird.peers_changed``."""

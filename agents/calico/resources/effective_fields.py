@@ -35,7 +35,10 @@ EFFECTIVE: Final[Mapping[str, frozenset[str]]] = {
             "defaultEndpointToHostAction chainInsertMode ipipEnabled ipipMTU vxlanEnabled "
             "vxlanMTU vxlanPort vxlanVNI logPrefix natOutgoingRandomFully"
         ),
-        "BGPConfiguration": f"{_PER_NODE_BGP} nodeToNodeMeshEnabled asNumber nodeMeshMaxRestartTime nodeMeshPassword",
+        "BGPConfiguration": (
+            f"{_PER_NODE_BGP} nodeToNodeMeshEnabled asNumber nodeMeshMaxRestartTime "
+            "nodeMeshPassword"
+        ),
         "BGPPeer": (
             "node nodeSelector peerIP peerSelector asNumber keepOriginalNextHop nextHopMode "
             "sourceAddress maxRestartTime keepaliveTime numAllowedLocalASNumbers ttlSecurity "

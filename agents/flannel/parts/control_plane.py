@@ -6,6 +6,7 @@ import asyncio
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.flannel.core.annotations import KEYS
 from podwire.agents.flannel.core.lease import format_key, parse_key, parse_value
 from podwire.agents.pod_network import ControlPlaneNetwork
 from podwire.emulator.base.errors import WireError
@@ -46,6 +47,7 @@ class FlannelControlPlane(ControlPlaneNetwork):
         network_policies: bool = False,
     ) -> None:
         """``reservations`` are the subnets that are kept for nodes, by their addresses."""
+        self.enforces_policies = network_policies
         if network_policies:
             self.rules = _POLICY_RULES
         self._writes = [
@@ -55,6 +57,11 @@ class FlannelControlPlane(ControlPlaneNetwork):
         # Last, because nodes acquire subnets as soon as it exists.
         document = json.dumps(configuration, separators=(",", ":")).encode()
         self._writes.append(Put(CONFIG_KEY, document))
+
+    def annotation_problem(self, kind: str, key: str, value: str) -> str:
+        """The annotations that show a Node's lease need no warning."""
+        is_ours = kind == "Node" and key in KEYS
+        return "" if is_ours else super().annotation_problem(kind, key, value)
 
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
         """Write the configuration if there is none; retries until etcd is available."""

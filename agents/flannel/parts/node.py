@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.cni.plugin import NodeCni
 from podwire.agents.cni.runtime import SandboxNetwork
+from podwire.agents.flannel.core.annotations import lease_annotations
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
@@ -16,8 +17,9 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
+    from podwire.agents.flannel.core.lease import LeaseAttrs
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.emulator.net.addr import Prefix
@@ -54,7 +56,15 @@ class FlannelNetwork(NodeNetwork):
         # What is in the subnet file, and when that was written.
         self._subnets: tuple[str, ...] = ()
         self._written_at = 0
+        self._annotations: Mapping[str, str] = {}
         self._subnet_file = machine.config.root / SUBNET_FILE
+
+    def annotations(self) -> Mapping[str, str]:
+        """The public address and the backend of flanneld's lease."""
+        return self._annotations
+
+    def _note_lease(self, attrs: LeaseAttrs) -> None:
+        self._annotations = lease_annotations(attrs)
 
     def pod_subnets(self) -> Sequence[str]:
         """The subnet that flanneld leased."""
@@ -84,6 +94,7 @@ class FlannelNetwork(NodeNetwork):
             vxlan_source_ports=self._machine.vxlan_source_ports,
             servers=self._machine.servers,
             reading_nodes=self._machine.reading_nodes,
+            on_lease=self._note_lease,
         )
         while True:
             try:

@@ -8,6 +8,7 @@ from podwire.agents.pod_network import ControlPlaneNetwork
 class WeaveControlPlane(ControlPlaneNetwork):
     """See ``ControlPlaneNetwork``."""
 
+    enforces_policies = True
     rules = (
         {
             "apiGroups": [""],

@@ -101,6 +101,7 @@ def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeCo
 
 def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlPlaneConfig:
     from podwire.agents.apiserver.config import ApiServerConfig, FrontProxy, UserInfo
+    from podwire.agents.controllers.notemulated.core import findings
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.components.first_objects import first_objects
 
@@ -135,6 +136,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         always_serves_metrics=plan.spec.addons.metrics,
         storage_roots=network.storage_roots,
         admissions=network.admissions,
+        not_emulated=functools.partial(findings, network),
         behavior=plan.spec.era.api_server,
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,

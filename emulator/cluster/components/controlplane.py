@@ -96,6 +96,7 @@ async def run_controlplane(
                     # Kubelets measure with each heartbeat, so more often where these are.
                     autoscale_period_s=min(15.0, 0.3 * config.not_ready_after_s),
                     connect=inside.client,
+                    not_emulated=api.not_emulated,
                 ),
                 daemon_env("controllers"),
             ),

@@ -14,6 +14,7 @@ from podwire.agents.calico.kubecontrollers.core.conversion import (
     namespace_profile,
     network_policy,
 )
+from podwire.agents.calico.resources.annotations import BGP_FIELDS, requested_bgp
 from podwire.agents.calico.resources.kinds import (
     KUBE_LABELS,
     kube_labels_value,
@@ -37,6 +38,8 @@ PREFIXES = tuple(
     resource_prefix(kind) for kind in ("Profile", "NetworkPolicy", "WorkloadEndpoint", "Node")
 )
 _PROFILES = (NAMESPACE_PREFIX, ACCOUNT_PREFIX)
+# Annotation of Calico's Node: the BGP fields last copied from the annotations of Kubernetes' Node.
+KUBE_BGP = "podwire.dev/kube-bgp"
 
 
 class Cluster(NamedTuple):
@@ -147,7 +150,7 @@ def _endpoints_to_relabel(pods: Iterable[Object], items: Mapping[str, KVPair]) -
 
 
 def _nodes_to_relabel(nodes: Iterable[Object], items: Mapping[str, KVPair]) -> list[Resource]:
-    """Calico's Nodes whose Kubernetes Nodes' labels have changed.
+    """Calico's Nodes whose Kubernetes Nodes' labels or BGP annotations have changed.
 
     Source: kube-controllers/pkg/controllers/node/labels_etcdv3.go.
     """
@@ -166,16 +169,37 @@ def _nodes_to_relabel(nodes: Iterable[Object], items: Mapping[str, KVPair]) -> l
         labels = {k: v for k, v in labels_of(kvp.value).items() if k in given or k not in earlier}
         labels |= given
         text = kube_labels_value(given)
-        if labels == labels_of(kvp.value) and annotations.get(KUBE_LABELS) == text:
+        requested, copied = requested_bgp(node), _labels_in(annotations.get(KUBE_BGP))
+        has_labels = labels == labels_of(kvp.value) and annotations.get(KUBE_LABELS) == text
+        if has_labels and requested == copied:
             continue
+        annotations = {key: value for key, value in annotations.items() if key != KUBE_BGP}
+        if requested:
+            annotations[KUBE_BGP] = json.dumps(requested, separators=(",", ":"))
         metadata = {
             **metadata,
             "labels": dict(sorted(labels.items())),
             "annotations": {**annotations, KUBE_LABELS: text},
             "resourceVersion": str(kvp.revision),
         }
-        changed.append({**kvp.value, "metadata": metadata})
+        spec = _with_bgp(spec_of(kvp.value), requested, copied)
+        changed.append({**kvp.value, "metadata": metadata, "spec": spec})
     return changed
+
+
+def _with_bgp(
+    spec: dict[str, Any], requested: Mapping[str, Any], copied: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Apply only the annotations that changed, so that a later change by calicoctl stays."""
+    if requested == copied:
+        return spec
+    bgp = dict(spec["bgp"]) if isinstance(spec.get("bgp"), dict) else {}
+    for field in BGP_FIELDS.values():
+        if field not in requested and field in copied:
+            bgp.pop(field, None)
+        elif requested.get(field) != copied.get(field):
+            bgp[field] = requested[field]
+    return {**spec, "bgp": bgp or None}
 
 
 def kubernetes_node(node: Resource) -> str:

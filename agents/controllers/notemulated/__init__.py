@@ -1,0 +1,1 @@
+"""Warns about annotations and objects that are accepted but have no effect."""

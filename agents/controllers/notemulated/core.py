@@ -1,0 +1,101 @@
+"""Finds the annotations and objects that have no effect on a cluster's network; pure.
+
+The API server returns the same texts as warnings.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from podwire.agents.controllers.shared.core.actions import Emit
+from podwire.emulator.kube.client.meta import object_reference, uid_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.resource import Resource
+
+    # Returns the warnings about an object of a kind.
+    Check = Callable[[str, Object], tuple[str, ...]]
+
+REASON: Final = "NotEmulated"
+# The API server's limit for the note of an Event.
+MAX_MESSAGE: Final = 1024
+NO_POLICIES: Final = (
+    "this NetworkPolicy has no effect: enforcement is not emulated on this pod network; use "
+    "Calico, Weave, or flannel with networkPolicies: true"
+)
+_CALICO: Final = ("cni.projectcalico.org/", "qos.projectcalico.org/", "projectcalico.org/")
+# Prefixes of the annotations that configure a network, by the kind that they are read from.
+_PREFIXES: Final = {
+    "Pod": (
+        *_CALICO,
+        "kubernetes.io/ingress-bandwidth",
+        "kubernetes.io/egress-bandwidth",
+        "k8s.v1.cni.cncf.io/",
+        "v1.multus-cni.io/",
+    ),
+    "Namespace": _CALICO,
+    "Node": (*_CALICO, "flannel.alpha.coreos.com/"),
+    "Service": (*_CALICO, "metallb.io/", "metallb.universe.tf/"),
+}
+# The loadbalancer controller reads the first two.  The others report state and request nothing.
+_WITHOUT_WARNING: Final = frozenset(
+    (
+        *("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs"),
+        *("metallb.io/ip-allocated-from-pool", "metallb.universe.tf/ip-allocated-from-pool"),
+        *("k8s.v1.cni.cncf.io/network-status", "k8s.v1.cni.cncf.io/networks-status"),
+        *(f"cni.projectcalico.org/{each}" for each in ("containerID", "podIP", "podIPs")),
+    )
+)
+_TEMPLATE: Final = ("spec", "template")
+_POD_TEMPLATES: Final = {
+    **dict.fromkeys(("Deployment", "ReplicaSet", "ReplicationController"), _TEMPLATE),
+    **dict.fromkeys(("DaemonSet", "StatefulSet", "Job"), _TEMPLATE),
+    "CronJob": ("spec", "jobTemplate", *_TEMPLATE),
+}
+
+
+class Features(Protocol):
+    """What a pod network implements; see ``ControlPlaneNetwork``."""
+
+    enforces_policies: bool
+
+    def annotation_problem(self, kind: str, key: str, value: str) -> str: ...
+
+
+def findings(network: Features, kind: str, obj: Object) -> tuple[str, ...]:
+    """Return one line for each part of an object that has no effect."""
+    if kind == "NetworkPolicy":
+        is_builtin = "podSelector" in (obj.get("spec") or {})
+        return (NO_POLICIES,) if is_builtin and not network.enforces_policies else ()
+    holder: Any = obj
+    if kind in _POD_TEMPLATES:
+        for step in _POD_TEMPLATES[kind]:
+            holder = holder.get(step) if isinstance(holder, dict) else None
+        kind = "Pod"
+    metadata = holder.get("metadata") if isinstance(holder, dict) else None
+    annotations = metadata.get("annotations") if isinstance(metadata, dict) else None
+    if kind not in _PREFIXES or not isinstance(annotations, dict):
+        return ()
+    return tuple(_of_annotations(network, kind, annotations))
+
+
+def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]) -> Iterator[str]:
+    for key, value in annotations.items():
+        if not key.startswith(_PREFIXES[kind]) or key in _WITHOUT_WARNING:
+            continue
+        if problem := network.annotation_problem(kind, key, str(value)):
+            yield f"the annotation {key} has no effect: {problem}"
+
+
+def warning(
+    check: Check, resource: Resource, old: Object | None, new: Object | None
+) -> Emit | None:
+    """Return the Event for the warnings that a change adds to an object."""
+    if new is None or not (found := check(resource.kind, new)):
+        return None
+    earlier = check(resource.kind, old) if old is not None and uid_of(old) == uid_of(new) else ()
+    message = "; ".join(text for text in found if text not in earlier)[:MAX_MESSAGE]
+    return Emit(object_reference(new, resource), "Warning", REASON, message) if message else None

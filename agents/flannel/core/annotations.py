@@ -1,0 +1,20 @@
+"""The annotations in which a Node shows its flannel lease; pure."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from podwire.agents.flannel.core.lease import LeaseAttrs
+
+KEYS: Final = tuple(
+    f"flannel.alpha.coreos.com/{name}" for name in ("backend-data", "backend-type", "public-ip")
+)
+
+
+def lease_annotations(attrs: LeaseAttrs) -> dict[str, str]:
+    """Return the annotations for the value of a lease."""
+    values = (attrs.backend_data or "null", attrs.backend_type, format_ip(attrs.public_ip))
+    return dict(zip(KEYS, values, strict=True))

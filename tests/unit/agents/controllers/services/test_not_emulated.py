@@ -1,0 +1,23 @@
+"""Which annotations draw the warning that they have no effect."""
+
+from __future__ import annotations
+
+import pytest
+
+from podwire.agents.controllers.loadbalancer.core import ADDRESS_ANNOTATIONS
+from podwire.agents.controllers.notemulated.core import findings
+from podwire.agents.pod_network import ControlPlaneNetwork
+
+
+@pytest.mark.parametrize("key", [*ADDRESS_ANNOTATIONS, "example.com/owner"])
+def test_annotations_that_work_or_are_the_users_draw_no_warning(key: str) -> None:
+    service = {"metadata": {"annotations": {key: "x"}}}
+    assert findings(ControlPlaneNetwork(), "Service", service) == ()
+
+
+def test_the_pod_template_of_a_workload_is_checked() -> None:
+    template = {"metadata": {"annotations": {"k8s.v1.cni.cncf.io/networks": "second"}}}
+    job = {"spec": {"template": template}}
+    for kind, obj in (("Deployment", job), ("CronJob", {"spec": {"jobTemplate": job}})):
+        (text,) = findings(ControlPlaneNetwork(), kind, obj)
+        assert "k8s.v1.cni.cncf.io/networks has no effect: it is not emulated" in text
