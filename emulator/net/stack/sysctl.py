@@ -12,6 +12,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.stack.netfilter.conntrack import settings as conntrack
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -38,7 +40,12 @@ GLOBAL: Final = {
     "net.ipv4.tcp_synack_retries": 5,
     "net.ipv4.tcp_syncookies": 1,
     "net.ipv4.tcp_tw_reuse": 2,
-    "net.netfilter.nf_conntrack_max": 65536,
+    conntrack.BUCKETS: conntrack.DEFAULT_BUCKETS,
+    conntrack.COUNT: 0,  # computed when it is read
+    conntrack.MAX: conntrack.DEFAULT_MAX,
+    conntrack.TCP_BE_LIBERAL: 0,
+    conntrack.TCP_LOOSE: 1,
+    **conntrack.TIMEOUTS,
 }
 PORT_RANGE: Final = "net.ipv4.ip_local_port_range"
 RESERVED_PORTS: Final = "net.ipv4.ip_local_reserved_ports"
@@ -57,7 +64,7 @@ GC_THRESH1: Final = "net.ipv4.neigh.default.gc_thresh1"
 GC_THRESH2: Final = "net.ipv4.neigh.default.gc_thresh2"
 GC_THRESH3: Final = "net.ipv4.neigh.default.gc_thresh3"
 # Settings that only the root namespace has; they apply to all namespaces.
-ROOT_ONLY: Final = {GC_THRESH1: 128, GC_THRESH2: 512, GC_THRESH3: 1024}
+ROOT_ONLY: Final = {GC_THRESH1: 128, GC_THRESH2: 512, GC_THRESH3: 1024, conntrack.LOG_ALL_NETNS: 0}
 # net.ipv4.conf.DEVICE.*, for ``all`` and ``default`` too.
 CONF: Final = {
     "accept_local": 0,
@@ -101,6 +108,7 @@ NOT_EMULATED: Final = frozenset(
         "net.ipv4.conf.all.medium_id",
         "net.ipv4.ip_default_ttl",
         "net.ipv4.tcp_syncookies",
+        conntrack.TCP_BE_LIBERAL,
         "secure_redirects",
         "send_redirects",
         "shared_media",

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.stack.netfilter.conntrack import settings as conntrack
 from podwire.emulator.net.stack.sysctl import (
     NOT_EMULATED,
     PING_GROUP_RANGE,
@@ -38,6 +39,12 @@ _LIMITS: Final = {
     "ip_local_port_range": (1, _PORT_MAX),
     "ip_unprivileged_port_start": (0, _PORT_MAX),
     "mcast_solicit": (0, _INT_MAX),
+    "nf_conntrack_buckets": (1, _INT_MAX),
+    "nf_conntrack_max": (0, _INT_MAX),
+    "nf_conntrack_tcp_be_liberal": (0, 1),
+    "nf_conntrack_tcp_loose": (0, 1),
+    "nf_log_all_netns": (0, 1),
+    **{name.rpartition(".")[2]: (0, _INT_MAX // 1000) for name in conntrack.TIMEOUTS},
     "ping_group_range": (0, (1 << 32) - 2),
     "proxy_qlen": (0, _INT_MAX),
     "somaxconn": (0, _INT_MAX),
@@ -61,6 +68,9 @@ _EMULATED: Final = {
     "tcp_keepalive_time": (1, _INT_MAX),
     "ucast_solicit": (1, _INT_MAX),
 }
+# Every namespace shows the root namespace's value, and only that one can change it.
+_SHARED: Final = (conntrack.MAX, conntrack.BUCKETS)
+_OLD_CONNTRACK_MAX: Final = "net.nf_conntrack_max"
 
 
 class SysctlError(OSError):
@@ -93,6 +103,12 @@ def sysctl_path(name: str) -> str:
 
 def read_sysctl(ns: NetNs, name: str) -> str:
     """Return a value as its file shows it; raises SysctlError."""
+    if name == _OLD_CONNTRACK_MAX and ns is ns.kernel.root:
+        name = conntrack.MAX
+    if name in _SHARED:
+        ns = ns.kernel.root
+    if name == conntrack.COUNT:
+        return str(len(ns.netfilter.conntrack))
     if name == RESERVED_PORTS:
         ports = enumerate(ns.sysctl.vector(name))
         runs = ([port for _, port in run] for _, run in groupby(ports, lambda at: at[1] - at[0]))
@@ -113,6 +129,10 @@ def read_sysctl(ns: NetNs, name: str) -> str:
 def write_sysctl(ns: NetNs, name: str, text: str) -> None:
     """Change a value; raises SysctlError.  Writing the current value always succeeds."""
     current = read_sysctl(ns, name)
+    if name == _OLD_CONNTRACK_MAX:
+        name = conntrack.MAX
+    if name == conntrack.COUNT or (name in _SHARED and ns is not ns.kernel.root):
+        raise SysctlError(errno.EACCES)
     if name == RESERVED_PORTS:
         ns.sysctl.set_vector(name, _parse_ports(text))
         return

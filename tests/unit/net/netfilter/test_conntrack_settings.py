@@ -11,6 +11,7 @@ from podwire.emulator.net.stack.netfilter import run_conntrack
 from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.netfilter.conntrack.command import render_event
 from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.userland.shell.proc_sys import SysctlError, read_sysctl, write_sysctl
 from tests.support.net.joined_kernels import Segment
 
 if TYPE_CHECKING:
@@ -70,6 +71,21 @@ def test_the_limit_of_the_root_namespace_applies_to_pods() -> None:
     world.root.sysctl[settings.MAX] = 2
     world.flood(world.client, 5)
     assert len(world.client.netfilter.conntrack) == 2
+
+
+def test_pods_read_the_limit_and_their_own_count() -> None:
+    world = World()
+    write_sysctl(world.root, "net.nf_conntrack_max", "77")
+    world.connect()
+    assert read_sysctl(world.client, settings.MAX) == "77"
+    assert [read_sysctl(ns, settings.COUNT) for ns in (world.root, world.client)] == ["1", "0"]
+    for ns, name, reason in (
+        (world.client, settings.MAX, "Permission denied"),
+        (world.root, settings.COUNT, "Permission denied"),
+        (world.root, settings.TCP_BE_LIBERAL, "not emulated"),
+    ):
+        with pytest.raises(SysctlError, match=reason):
+            write_sysctl(ns, name, "1")
 
 
 def test_timeouts_apply_from_the_next_packet() -> None:
