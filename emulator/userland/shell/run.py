@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
 from podwire.emulator.userland.shell.context import os_error_text
+from podwire.emulator.userland.shell.net_files import with_net_files
 from podwire.emulator.userland.shell.options import OptionError
 
 if TYPE_CHECKING:
@@ -74,6 +75,7 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         return EXIT_NOT_FOUND
     if name in _SHELLS:
         ctx = replace(ctx, shell_path=argv[0])
+    ctx.files = with_net_files(ctx.files, ctx.ns, ctx.clock.time)
     token = CURRENT_OWNER.set(_owner(ctx, name))
     try:
         work = command.run(ctx, [name, *argv[1:]])

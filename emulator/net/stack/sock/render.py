@@ -8,10 +8,9 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.emulator.net.stack.sock.table import SocketInfo
-    from podwire.emulator.net.stack.sock.tcp import Endpoint
 
 _SS_STATES: Final = {
     State.ESTABLISHED: "ESTAB",
@@ -41,32 +40,39 @@ NETSTAT_STATES: Final = {
 }
 
 
-def _port(endpoint: Endpoint) -> str:
-    return str(endpoint.port) if endpoint.port else "*"
+def render_ss(
+    sockets: Iterable[SocketInfo],
+    *,
+    netid: bool = False,
+    state: bool = True,
+    header: bool = True,
+    details: Sequence[str] = (),
+    services: Mapping[tuple[str, int], str] | None = None,
+) -> str:
+    """``ss`` of sockets already chosen and ordered.
 
-
-def format_endpoint(endpoint: Endpoint) -> str:
-    """``10.2.1.5:80``, as netstat prints one end."""
-    return f"{format_ip(endpoint.ip)}:{_port(endpoint)}"
-
-
-def render_ss(sockets: Iterable[SocketInfo], *, netid: bool = False) -> str:
-    """``ss -tan`` (``ss -tuan`` with ``netid``) of sockets already chosen and ordered."""
-    rows = [("Netid", "State", "Recv-Q", "Send-Q", "Local Address", "Port", "Peer Address", "Port")]
-    for proto, tcp, _ in sockets:
-        rows.append(
-            (
-                *(proto, _SS_STATES[tcp.state], str(tcp.receive_queue), str(tcp.send_queue)),
-                *(format_ip(tcp.local.ip), _port(tcp.local)),
-                *(format_ip(tcp.remote.ip), _port(tcp.remote)),
-            )
-        )
-    width = [max(len(row[column]) for row in rows) for column in range(8)]
+    ``netid`` and ``state`` select those columns, ``details`` has the last column of each socket,
+    and ``services`` names ports.
+    """
+    rows: list[list[str]] = []
+    if header:
+        addresses = ["Local Address", "Port", "Peer Address", "Port"]
+        rows.append(["Netid", "State", "Recv-Q", "Send-Q", *addresses, "Process"])
+    for number, (proto, tcp, _) in enumerate(sockets):
+        row = [proto, _SS_STATES[tcp.state], str(tcp.receive_queue), str(tcp.send_queue)]
+        for end in (tcp.local, tcp.remote):
+            name = services.get((proto, end.port)) if services else None
+            row += [format_ip(end.ip), name or str(end.port or "*")]
+        rows.append([*row, details[number] if details else ""])
+    width = [
+        max((len(row[column].partition("\n")[0]) for row in rows), default=0) for column in range(9)
+    ]
+    shown = [column for column, wanted in enumerate((netid, state, True, True)) if wanted]
     lines = []
-    for number, row in enumerate(rows):
-        left = [row[column].ljust(width[column]) for column in range(0 if netid else 1, 4)]
+    for row in rows:
+        left = [row[column].ljust(width[column]) for column in shown]
         local = f"{row[4].rjust(width[4])}:{row[5].ljust(width[5])}"
         peer = f"{row[6].rjust(width[6])}:{row[7].ljust(width[7])}"
-        process = "" if number else "Process"
-        lines.append(" ".join((*left, local, peer)) + process.ljust(7))
+        last = row[8] if "\n" in row[8] else row[8].ljust(width[8])
+        lines.append(" ".join((*left, local, peer)) + last)
     return "".join(line + "\n" for line in lines)

@@ -2,46 +2,102 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.sock.render import NETSTAT_STATES, format_endpoint
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.show.proc_net import inode_of, timer_of, uid_of
+from podwire.emulator.net.stack.sock.render import NETSTAT_STATES
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.userland.shell.commands.net.route import route
-from podwire.emulator.userland.shell.commands.net.socket_list import selected_sockets
+from podwire.emulator.userland.shell.commands.net.socket_list import (
+    protocols_of,
+    service_names,
+    table_rows,
+    visible_owner,
+)
+from podwire.emulator.userland.shell.commands.stats.netstat_counters import interfaces, statistics
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.net.stack.sock.tcp import Endpoint
+
+SYNTAX: Final = Syntax(
+    "t|tcp u|udp l|listening a|all n|numeric p|programs o|timers e|extend W|wide 4|inet r|route "
+    "s|statistics i|interfaces",
+    missing="g|groups M|masquerade v|verbose N|symbolic c|continuous F|fib C|cache Z|context "
+    "U|udplite S|sctp w|raw x|unix 6|inet6 A|protocol numeric-hosts numeric-ports numeric-users "
+    "h V",
+    most=0,
+)
+# The options that each report other than the list of sockets accepts.
+_REPORTS: Final = {"r": "n4W", "s": "tuan4", "i": "an4W"}
+_ADDRESS_WIDTH: Final = 23
 
 
 async def netstat(ctx: ShellContext, argv: list[str]) -> int:
-    """Print sockets, or with -r the routes."""
-    flags = {letter for word in argv[1:] if word.startswith("-") for letter in word[1:]}
+    """Print sockets, routes (-r), counters (-s) or interfaces (-i)."""
+    flags = SYNTAX.parse(argv).flags
+    for report, accepted in _REPORTS.items():
+        if report in flags and (others := flags - {report, *accepted}):
+            raise not_emulated(f"-{report} with -{min(others)}")
     if "r" in flags:
-        return await route(ctx, argv)
-    which = (
-        "(servers and established)"
-        if "a" in flags
-        else "(only servers)"
-        if "l" in flags
-        else "(w/o servers)"
-    )
-    program = "PID/Program name    " if "p" in flags else ""
-    ctx.out(
-        f"Active Internet connections {which}\n"
-        "Proto Recv-Q Send-Q Local Address           Foreign Address         "
-        f"State       {program}\n".replace("State       \n", "State      \n")
-    )
-    for info in selected_sockets(ctx, flags):
-        local, peer = format_endpoint(info.tcp.local), format_endpoint(info.tcp.remote)
-        state = NETSTAT_STATES[info.tcp.state]
-        # For a listening socket, ss shows the backlog as Send-Q, and netstat shows 0.
-        send_queue = 0 if info.tcp.state is State.LISTEN else info.tcp.send_queue
-        tail = "-                   " if "p" in flags else ""
-        ctx.out(
-            f"{info.proto:<5} {info.tcp.receive_queue:>6} {send_queue:>6} "
-            f"{local:<23} {peer:<23} {state:<11}{' ' if tail else ''}{tail}".rstrip(" ")
-            + (" " * 5 if state and not tail else "")
-            + "\n"
-        )
+        return await route(ctx, ["netstat", "-n"] if "n" in flags else ["netstat"])
+    if "s" in flags:
+        lines = statistics(ctx.ns, protocols_of(flags))
+    elif "i" in flags:
+        lines = interfaces(ctx.ns, include_down="a" in flags)
+    else:
+        lines = _sockets(ctx, flags)
+    ctx.out("".join(f"{line}\n" for line in lines))
     return 0
 
 
-COMMAND: Final = Command(netstat, usage="netstat [-tulanpr]")
+def _sockets(ctx: ShellContext, flags: set[str]) -> Iterator[str]:
+    which = "only servers" if "l" in flags else "w/o servers"
+    yield f"Active Internet connections ({'servers and established' if 'a' in flags else which})"
+    yield (
+        "Proto Recv-Q Send-Q Local Address           Foreign Address         State      "
+        + " User       Inode     " * ("e" in flags)
+        + " PID/Program name    " * ("p" in flags)
+        + " Timer" * ("o" in flags)
+    )
+    services = {} if "n" in flags else service_names(ctx)
+    rows = [] if "n" in flags else table_rows(ctx, "/etc/hosts")
+    hosts = {words[0]: words[1] for words in reversed(rows)}
+
+    def end(proto: str, endpoint: Endpoint) -> str:
+        host = format_ip(endpoint.ip)
+        port = services.get((proto, endpoint.port)) or str(endpoint.port or "*")
+        room = None if "W" in flags else _ADDRESS_WIDTH - 1 - len(port)
+        return f"{hosts.get(host, host)[:room]}:{port}".ljust(_ADDRESS_WIDTH)
+
+    protocols = protocols_of(flags) or {"tcp", "udp"}
+    for info in sorted(ctx.ns.sockets.sockets(), key=lambda info: info.proto):
+        proto, tcp = info.proto, info.tcp
+        is_server = tcp.state in (State.LISTEN, State.CLOSED)
+        if proto not in protocols or ("a" not in flags and is_server != ("l" in flags)):
+            continue
+        # For a listening socket, ss shows the backlog as Send-Q, and netstat shows 0.
+        send_queue = 0 if is_server else tcp.send_queue
+        line = (
+            f"{proto:<5} {tcp.receive_queue:>6} {send_queue:>6} {end(proto, tcp.local)} "
+            f"{end(proto, tcp.remote)} {NETSTAT_STATES[tcp.state]:<11}"
+        )
+        if "e" in flags:
+            user = uid_of(info) or ("0" if "n" in flags else "root")
+            line += f" {user:<10} {inode_of(info):<10}"
+        if "p" in flags:
+            owner = visible_owner(ctx, info)
+            program = "-" if owner is None else f"{owner.pid}/{owner.name}"
+            line += f" {program[:19]:<20}"
+        if "o" in flags:
+            timer, left_s, retries = timer_of(info, ctx.kernel.clock())
+            counts = f"{retries}/0" if timer == "on" else f"0/{retries}"
+            line += f" {timer.replace('persist', 'probe')} ({left_s:.2f}/{counts})"
+        yield line
+
+
+COMMAND: Final = Command(netstat, usage="netstat [-tulanpoeW] | -r | -s | -i")

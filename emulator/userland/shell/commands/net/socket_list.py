@@ -1,25 +1,46 @@
-"""Selects the sockets that ss and netstat print."""
+"""What ss and netstat share: protocols, names of ports, and the programs that own sockets."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.stack.show.proc_net import is_orphan
+from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
+    from podwire.emulator.base.owner import Owner
     from podwire.emulator.net.stack.sock.table import SocketInfo
     from podwire.emulator.userland.shell.context import ShellContext
 
 
-def selected_sockets(ctx: ShellContext, flags: set[str]) -> list[SocketInfo]:
-    """The sockets that match -a, -l, -t and -u; without -a and -l, those that are connected."""
-    infos = list(ctx.ns.sockets.sockets())
-    protocols = {name for name, flag in (("tcp", "t"), ("udp", "u")) if flag in flags}
-    if protocols:
-        infos = [info for info in infos if info.proto in protocols]
-    passive = (State.LISTEN, State.CLOSED)
-    if "a" in flags:
-        return infos
-    if "l" in flags:
-        return [info for info in infos if info.tcp.state in passive]
-    return [info for info in infos if info.tcp.state not in (*passive, State.TIME_WAIT)]
+def protocols_of(flags: set[str]) -> set[str]:
+    """Return the protocols that -t and -u name."""
+    return {name for name in ("tcp", "udp") if name[0] in flags}
+
+
+def table_rows(ctx: ShellContext, path: str) -> list[list[str]]:
+    """Read the lines of a file like /etc/hosts that have two words or more."""
+    try:
+        lines = ctx.files.read(path).decode("utf-8", "replace").splitlines()
+    except OSError:
+        return []
+    return [words for line in lines if len(words := line.partition("#")[0].split()) > 1]
+
+
+def service_names(ctx: ShellContext) -> dict[tuple[str, int], str]:
+    """Return the names in /etc/services by protocol and port."""
+    names: dict[tuple[str, int], str] = {}
+    for name, service, *_ in table_rows(ctx, "/etc/services"):
+        number, _slash, proto = service.partition("/")
+        if port := whole_number(number):
+            names.setdefault((proto, port), name)
+    return names
+
+
+def visible_owner(ctx: ShellContext, info: SocketInfo) -> Owner | None:
+    """Return the program that has a socket open, if it is in this PID namespace."""
+    owner = None if info.socket is None or is_orphan(info) else info.socket.owner
+    if owner is None or owner.pid_namespace is not ctx.processes.running:
+        return None
+    owner.pid = owner.pid or ctx.processes.next_pid()
+    return owner

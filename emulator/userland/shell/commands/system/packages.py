@@ -18,7 +18,7 @@ _PACKAGES: Final = {
     "iputils-ping iputils inetutils-ping": "ping",
     "iputils-arping arping": "arping",
     "iputils-tracepath": "tracepath",
-    "iproute2 iproute": "ip ss bridge tc",
+    "iproute2 iproute": "ip ss nstat bridge tc",
     "net-tools": "ifconfig netstat route arp",
     "netcat netcat-openbsd netcat-traditional nmap-ncat ncat busybox-extras": "nc telnet",
     "telnet inetutils-telnet": "telnet",

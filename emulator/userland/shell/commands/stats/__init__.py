@@ -1,0 +1,1 @@
+"""Commands that print what the kernel has counted and logged."""

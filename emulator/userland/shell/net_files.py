@@ -1,0 +1,132 @@
+"""Adds /proc/net and /sys/class/net of a network namespace to a file system."""
+
+from __future__ import annotations
+
+import errno
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.userland.shell.files import MemoryFiles, file_error, normalize
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.userland.shell.context import Files
+
+_PROC: Final = "/proc/net/"
+_SYS: Final = "/sys/class/net/"
+# Directories above the two, which the underlying file system may lack, and what they gain.
+_PARENTS: Final = {"/proc": "net", "/sys": "class", "/sys/class": "net"}
+
+
+def with_net_files(files: Files, ns: NetNs, clock: Callable[[], float]) -> Files:
+    """Return ``files`` as a command in ``ns`` sees them; ``clock`` returns Unix seconds."""
+    if isinstance(files, NetFiles):
+        return files if files.ns is ns else NetFiles(files.below, ns, clock)
+    return NetFiles(files, ns, clock)
+
+
+def _content(path: str, text: str | None) -> bytes:
+    if text is None:
+        raise file_error(errno.EINVAL, path)
+    return text.encode()
+
+
+class NetFiles:
+    """A file system with the read-only files of a namespace laid over ``below``."""
+
+    def __init__(self, below: Files, ns: NetNs, clock: Callable[[], float]) -> None:
+        self.below = below
+        self.ns = ns
+        self._clock = clock
+
+    def _at(self, path: str) -> Files:
+        """Return the file system that has a path."""
+        name = normalize(path)
+        if f"{name}/".startswith((_PROC, _SYS)) or (
+            name in _PARENTS and not self.below.is_dir(name)
+        ):
+            return self._snapshot(name)
+        return self.below
+
+    def _snapshot(self, name: str) -> MemoryFiles:
+        """Build the files around one path: a node may have hundreds of devices."""
+        # Imported on first use: most nodes never read these files.
+        from podwire.emulator.net.stack.show.proc_net import PROC_NET, device_attributes
+
+        generated: dict[str, Callable[[], bytes]] = {
+            _PROC + file: partial(self._render, render) for file, render in PROC_NET.items()
+        }
+        device = name.removeprefix(_SYS).partition("/")[0]
+        if device in self.ns.devices:
+            for file, text in device_attributes(self.ns, device).items():
+                generated[f"{_SYS}{device}/{file}"] = partial(_content, name, text)
+        directories = [_SYS + each for each in self.ns.devices]
+        files = MemoryFiles(self._clock, generated=generated, directories=directories, writable=())
+        files.mode = 0o444
+        return files
+
+    def _render(self, render: Callable[[NetNs], str]) -> bytes:
+        return render(self.ns).encode()
+
+    def listdir(self, path: str) -> list[str]:
+        """The names in a directory, sorted."""
+        names = self._at(path).listdir(path)
+        added = _PARENTS.get(normalize(path))
+        return names if added is None else sorted({*names, added})
+
+    def size(self, path: str) -> int:
+        """The file's size; 0 for an attribute that cannot be read now."""
+        files = self._at(path)
+        try:
+            return files.size(path)
+        except OSError as error:
+            if files is self.below or error.errno != errno.EINVAL:
+                raise
+            return 0
+
+    def read(self, path: str) -> bytes:
+        return self._at(path).read(path)
+
+    def read_part(self, path: str, offset: int, size: int) -> bytes:
+        return self._at(path).read_part(path, offset, size)
+
+    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+        self._at(path).write(path, data, append=append)
+
+    def remove(self, path: str) -> None:
+        self._at(path).remove(path)
+
+    def make_dir(self, path: str) -> None:
+        self._at(path).make_dir(path)
+
+    def remove_dir(self, path: str) -> None:
+        self._at(path).remove_dir(path)
+
+    def is_dir(self, path: str) -> bool:
+        return self._at(path).is_dir(path)
+
+    def exists(self, path: str) -> bool:
+        return self._at(path).exists(path)
+
+    def mtime(self, path: str) -> float:
+        return self._at(path).mtime(path)
+
+    def mode_of(self, path: str) -> int:
+        return self._at(path).mode_of(path)
+
+    def set_mode(self, path: str, mode: int) -> None:
+        self._at(path).set_mode(path, mode)
+
+    def owner_of(self, path: str) -> tuple[int, int]:
+        return self._at(path).owner_of(path)
+
+    def set_owner(self, path: str, owner: tuple[int, int]) -> None:
+        self._at(path).set_owner(path, owner)
+
+    def on_tmpfs(self, path: str) -> bool:
+        return self._at(path).on_tmpfs(path)
+
+    def is_read_only(self, path: str) -> bool:
+        return self._at(path).is_read_only(path)
