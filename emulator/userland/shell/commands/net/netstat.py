@@ -31,6 +31,7 @@ SYNTAX: Final = Syntax(
     "U|udplite S|sctp w|raw x|unix 6|inet6 A|protocol numeric-hosts numeric-ports numeric-users "
     "h V",
     most=0,
+    status=3,
 )
 # The options that each report other than the list of sockets accepts.
 _REPORTS: Final = {"r": "n4W", "s": "tuan4", "i": "an4W"}
