@@ -38,7 +38,8 @@ done
 """
 NODE_SETUP: Final = "set -e; mkdir /tmp; ip netns add b; sysctl -qw net.ipv4.ip_forward=0\n"
 SETUP: Final = """ip link set lo up
-ip link add e0 address 02:00:00:00:00:01 type veth peer name e1 address 02:00:00:00:00:02 netns b
+ip link add e0 type veth peer name e1 netns b
+ip link set e0 address 02:00:00:00:00:01; ip -n b link set e1 address 02:00:00:00:00:02
 ip addr add 10.1.1.1/24 dev e0; ip link set e0 up
 ip -n b addr add 10.1.1.2/24 dev e1; ip -n b link set e1 up
 """

@@ -96,6 +96,8 @@ COMMANDS: Final = {
     "iptables-restore": "netfilter.iptables_restore",
     "iptables-save": "netfilter.iptables_save",
     "nft": "netfilter.nft",
+    "dmesg": "stats.dmesg",
+    "nstat": "stats.nstat",
     "apk": "system.packages",
     "apt": "system.packages",
     "apt-get": "system.packages",

@@ -45,6 +45,7 @@ LINES = {
     "brctl": "show", "ifconfig": "lo", "route": "-n", "arp": "-n", "netstat": "-tn", "ss": "-tn",
     "sysctl": "net.ipv4.ip_forward", "tcpdump": "'-i lo' icmp", "conntrack": "-L",
     "iptables": "'-S INPUT'", "iptables-nft": "'-S INPUT'", "iptables-legacy": "'-S INPUT'",
+    "nstat": "-z 'Tcp*'",
     "ipset": "list", "nft": "list ruleset",
 }  # fmt: skip
 # Commands that take any number of names that need not exist.
@@ -53,7 +54,7 @@ ANY_OPERAND = {
     "realpath", "tee", "touch", "watch", "wget", "which", "vi", "vim", "nano", "ssh",
 }  # fmt: skip
 # Commands that still skip words.  This list may only shrink.
-SKIPS_WORDS = {"arp", "bridge", "ifconfig", "ip", "kubectl", "netstat", "route", "sysctl"}
+SKIPS_WORDS = {"arp", "bridge", "ifconfig", "ip", "kubectl", "route", "sysctl"}
 
 
 async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:
