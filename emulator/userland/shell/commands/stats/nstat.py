@@ -9,7 +9,7 @@ from typing import Final
 
 from podwire.emulator.net.stack.show.snmp import GAUGES, snmp_counters
 from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
-from podwire.emulator.userland.shell.options import Syntax
+from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 SYNTAX: Final = Syntax(
     "a|ignore z|zeros n|nooutput r|reset s|noupdate j|json",
@@ -32,6 +32,13 @@ async def nstat(ctx: ShellContext, argv: list[str]) -> int:
     source = f"#kernel {ctx.kernel.log.booted_at} {ctx.ns.name}"
     history = {} if "r" in args else _read_history(ctx, path, source)
     patterns = [pattern.lower() for pattern in args.operands] or ["*"]
+    for operand in args.operands:
+        # The counter of an ICMP type appears with its first message.
+        known = (name.lower() for name in (*counts, *GAUGES))
+        if not operand.lower().startswith("icmpmsg") and not any(
+            fnmatchcase(name, operand.lower()) for name in known
+        ):
+            raise not_emulated(f"the counter {operand}", args.status)
     selected = {
         name: count
         for name, count in counts.items()
