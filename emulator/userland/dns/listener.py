@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
@@ -50,49 +51,59 @@ class DnsListener:
         self._log = log
         self._codec = Codec()
         self._waiting: set[asyncio.Task[None]] = set()
-        self._sockets: dict[int, list[asyncio.BaseTransport | asyncio.AbstractServer]] = {}
+        self._sockets: dict[
+            tuple[str, int], list[asyncio.BaseTransport | asyncio.AbstractServer]
+        ] = {}
         # (protocol, type) of requests, and the rcode of replies.
         self.requests: Counter[tuple[str, int]] = Counter()
         self.replies: Counter[int] = Counter()
 
     async def start(self) -> None:
-        """Bind every port; raises OSError if one is in use."""
+        """Bind every port; raises OSError, with CoreDNS's message, if one is not available."""
         for port in self._server.ports.values():
-            await self._bind(port)
+            try:
+                await self._bind(port)
+            except OSError as error:
+                reason = os.strerror(error.errno or 0).lower()
+                host = port.address if port.suffix else ""
+                text = f"listen tcp {host}:{port.number}: bind: {reason}"
+                raise OSError(error.errno, text) from None
 
     async def _bind(self, port: Port) -> None:
-        sockets = self._sockets[port.number] = []
+        sockets = self._sockets[port.key] = []
         udp, _ = await self._network.create_datagram_endpoint(
-            lambda: _Datagrams(self, port), local_addr=("0.0.0.0", port.number)
+            lambda: _Datagrams(self, port), local_addr=port.key
         )
         sockets.append(udp)
         sockets.append(
             await self._network.start_server(
-                lambda reader, writer: self._serve(port, reader, writer), "0.0.0.0", port.number
+                lambda reader, writer: self._serve(port, reader, writer), *port.key
             )
         )
 
-    def _unbind(self, numbers: Iterable[int]) -> None:
-        for number in numbers:
-            for each in self._sockets.pop(number):
+    def _unbind(self, keys: Iterable[tuple[str, int]]) -> None:
+        for key in keys:
+            for each in self._sockets.pop(key):
                 each.close()
 
     async def replace(self, server: DnsServer) -> None:
         """Answer as another server from now on; if a new port raises OSError, nothing changes."""
         ports = self._server.ports
+        # First, because ``bind`` may move a port between one address and all of them.
+        dropped = [key for key in ports if key not in server.ports]
+        self._unbind(dropped)
         try:
-            for number, port in server.ports.items():
-                if number not in ports:
+            for key, port in server.ports.items():
+                if key not in ports:
                     await self._bind(port)
         except OSError:
             self._unbind(self._sockets.keys() - ports.keys())
+            for key in dropped:
+                await self._bind(ports[key])
             raise
-        self._unbind(ports.keys() - server.ports.keys())
-        self._server.ports = {
-            number: ports.get(number, port) for number, port in server.ports.items()
-        }
-        for number, port in self._server.ports.items():
-            port.zones = server.ports[number].zones
+        self._server.ports = {key: ports.get(key, port) for key, port in server.ports.items()}
+        for key, port in self._server.ports.items():
+            port.zones = server.ports[key].zones
         self._codec.forget()
 
     def close(self) -> None:
@@ -106,7 +117,7 @@ class DnsListener:
     ) -> None:
         """Respond to a datagram immediately, unless it must be forwarded."""
         revision = self._server.names.revision
-        if known := self._codec.known(port.number, data, revision):
+        if known := self._codec.known(port.key, data, revision):
             self._count(client, known.type, known.rcode)
             udp.sendto(data[:2] + known.answer[2:], (client.ip, client.port))
             return
@@ -125,7 +136,7 @@ class DnsListener:
             answer = self._encode(request, reply)
             if reply.lasting:
                 lasting = Lasting(revision, answer, request.type, reply.rcode)
-                self._codec.keep(port.number, data, lasting)
+                self._codec.keep(port.key, data, lasting)
             udp.sendto(answer, (client.ip, client.port))
             return
         except Exception as error:  # One question must not end the server.

@@ -103,6 +103,7 @@ class CoreDns:
                 rng=self._ctx.rng,
                 cluster=self._names,
                 is_synced=self._synced,
+                addresses=self._ctx.addresses,
             ),
         )
         self._digest = _digest_of(blocks)
@@ -208,12 +209,11 @@ class CoreDns:
         try:
             await listener.start()
         except OSError as error:
-            reason = (error.strerror or str(error)).lower()
-            self._ctx.print(f"listen tcp :{min(server.ports, default=53)}: bind: {reason}")
+            self._ctx.print(str(error.strerror))
             return 1
         for port in server.ports.values():
             for name in port.zones:
-                self._ctx.print(f"{name}:{port.number}")
+                self._ctx.print(f"{name}:{port.number}{port.suffix}")
         if server.reload_s:
             self._ctx.print(f"[INFO] plugin/reload: Running configuration SHA512 = {self._digest}")
             self._start(group, self._reload(server.reload_s, listener, group))
@@ -259,11 +259,11 @@ class CoreDns:
 
     async def _loop(self, server: DnsServer, listener: DnsListener) -> str:
         """Query each ``loop`` plugin's name; return its fatal error message, or ""."""
-        for number, loop in server.loops:
+        for port, loop in server.loops:
             client = Client("127.0.0.1", 0, "udp")
             now = self._ctx.clock.time()
             request = Request(loop.probe, loop.probe, HINFO, 1, client, now)
-            await listener.answer(server.ports[number], request)
+            await listener.answer(port, request)
             if loop.found:
                 return loop.found
         return ""

@@ -96,7 +96,7 @@ FILES: Final = {"/etc/coredns/hosts": "10.0.0.1 a.b\n", "x": "errors\n"}
 def test_a_damaged_corefile_is_served_or_refused(data: bytes) -> None:
     with contextlib.suppress(CorefileError):
         server = NameServer(data.decode("utf-8", "replace"), files=FILES)
-        for port in server.server.ports:
+        for _, port in server.server.ports:
             for name in NAMES:
                 server.ask(name, "A", port=port)
 

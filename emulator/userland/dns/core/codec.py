@@ -35,14 +35,14 @@ class Codec:
         self._requests: dict[tuple[bytes, str], Request | bytes] = {}
         # With the records of each reply: what is alive keeps its identity.
         self._replies: dict[_Key, tuple[list[Record], bytes]] = {}
-        self._lasting: dict[tuple[int, bytes], Lasting] = {}
+        self._lasting: dict[tuple[tuple[str, int], bytes], Lasting] = {}
 
-    def known(self, port: int, data: bytes, revision: int) -> Lasting | None:
+    def known(self, port: tuple[str, int], data: bytes, revision: int) -> Lasting | None:
         """The answer to a datagram, if the same question had one that still holds."""
         found = self._lasting.get((port, data[_ID_BYTES:]))
         return found if found is not None and found.revision == revision else None
 
-    def keep(self, port: int, data: bytes, lasting: Lasting) -> None:
+    def keep(self, port: tuple[str, int], data: bytes, lasting: Lasting) -> None:
         """Remember an answer for ``known``."""
         _remember(self._lasting, (port, data[_ID_BYTES:]), lasting)
 

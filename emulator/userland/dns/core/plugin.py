@@ -45,6 +45,7 @@ class Setup:
     lookup: Next
     cluster: ClusterNames
     is_synced: Callable[[], bool]
+    addresses: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass, field
 from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -13,8 +14,8 @@ from podwire.emulator.userland.dns.core.cluster import ClusterNames
 from podwire.emulator.userland.dns.core.corefile import CorefileError
 from podwire.emulator.userland.dns.core.message import Reply
 from podwire.emulator.userland.dns.core.plugin import Setup, chain, matching_zone
+from podwire.emulator.userland.dns.core.plugins.bind import ANY_ADDRESS, bound_addresses
 from podwire.emulator.userland.dns.core.plugins.loop import Loop
-from podwire.emulator.userland.dns.core.plugins.rewrite import Rewrite
 
 if TYPE_CHECKING:
     import random
@@ -31,13 +32,17 @@ PLUGINS: Final = {
     "loadbalance": "loadbalance:LoadBalance",
     "cache": "cache:Cache",
     "rewrite": "rewrite:Rewrite",
+    "autopath": "autopath:AutoPath",
     "template": "template:Template",
     "hosts": "hosts:Hosts",
     "kubernetes": "kubernetes:Kubernetes",
+    "file": "file:File",
     "loop": "loop:Loop",
     "forward": "forward:Forward",
     "whoami": "whoami:WhoAmI",
 }
+# One plugin gets all directives of its name in a server block.
+_COMBINED: Final = ("rewrite", "file")
 # Apart from these, the answers of ``kubernetes`` depend on nothing but its objects.
 _WITHOUT_INFLUENCE: Final = frozenset(
     ("cache", "errors", "forward", "kubernetes", "loadbalance", "loop", "whoami")
@@ -52,7 +57,7 @@ WITHOUT_EFFECT: Final = frozenset(
 )
 # Plugins of CoreDNS that the emulator does not have.
 NOT_EMULATED: Final = (
-    "acl any auto autopath azure bind chaos clouddns dns64 dnssec dnstap erratic etcd file geoip "
+    "acl any auto azure chaos clouddns dns64 dnssec dnstap erratic etcd geoip "
     "grpc header k8s_external local nsid on pprof root route53 secondary sign tls trace transfer "
     "tsig view"
 )
@@ -69,10 +74,21 @@ class Zone:
 
 @dataclass(slots=True)
 class Port:
-    """One port and its zones."""
+    """One port of an address, and its zones."""
 
+    address: str
     number: int
     zones: dict[str, Zone] = field(default_factory=dict)
+
+    @property
+    def key(self) -> tuple[str, int]:
+        """Its key in ``DnsServer.ports``."""
+        return self.address, self.number
+
+    @property
+    def suffix(self) -> str:
+        """What follows ``ZONE:PORT`` in messages."""
+        return "" if self.address == ANY_ADDRESS else f" on {self.address}"
 
     def answer(self, request: Request) -> Handling:
         """The handling of a request by the zone with the longest name."""
@@ -92,13 +108,15 @@ class Environment(NamedTuple):
     rng: random.Random
     cluster: ClusterNames
     is_synced: Callable[[], bool]
+    # Those of eth0.
+    addresses: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
 class DnsServer:
     """All ports of a Corefile, and the addresses of its HTTP servers."""
 
-    ports: dict[int, Port] = field(default_factory=dict)
+    ports: dict[tuple[str, int], Port] = field(default_factory=dict)
     endpoints: dict[str, str] = field(default_factory=dict)
     names: ClusterNames = field(default_factory=ClusterNames)
     # How often to look for a changed Corefile; 0 without ``reload``.
@@ -107,10 +125,10 @@ class DnsServer:
     uses_pods: bool = False
 
     @property
-    def loops(self) -> list[tuple[int, Loop]]:
+    def loops(self) -> list[tuple[Port, Loop]]:
         """The ``loop`` plugins, with the port of each."""
         return [
-            (port.number, plugin)
+            (port, plugin)
             for port in self.ports.values()
             for zone in port.zones.values()
             for plugin in zone.plugins
@@ -122,15 +140,26 @@ def build_server(blocks: Sequence[ServerBlock], given: Environment) -> DnsServer
     """Make the plugins of all server blocks; raises CorefileError as CoreDNS would not start."""
     server = DnsServer(names=given.cluster)
     for block in blocks:
-        port = server.ports.setdefault(block.port, Port(block.port))
-        plugins = _plugins(server, port, block, given)
+        ports = [
+            server.ports.setdefault((address, block.port), Port(address, block.port))
+            for address in bound_addresses(block.directives, given.addresses)
+        ]
+        plugins = _plugins(server, ports[0], block, given)
         zone = Zone(block.zones, chain(plugins), plugins)
-        for name in block.zones:
+        for port, name in itertools.product(ports, block.zones):
             if name in port.zones:
                 line = block.directives[0].line if block.directives else None
-                text = f"cannot serve dns://{name}:{block.port} - it is already defined"
+                text = (
+                    f"cannot serve dns://{name}:{block.port}{port.suffix} - it is already defined"
+                )
                 raise line.error(text) if line else CorefileError(text)
             port.zones[name] = zone
+    for address, number in server.ports:
+        if address != ANY_ADDRESS and (ANY_ADDRESS, number) in server.ports:
+            raise CorefileError(
+                f"plugin/bind: listening on port {number} of both {address} and all addresses is "
+                "not emulated; use bind in all server blocks of this port"
+            )
     return server
 
 
@@ -147,22 +176,25 @@ def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environme
             found.setdefault(name, []).append(
                 Setup(directive, block.zones, lookup=port.answer, **given._asdict())
             )
-        elif name not in WITHOUT_EFFECT:
+        elif name != "bind" and name not in WITHOUT_EFFECT:
             raise _unknown(directive)
     plugins: list[Plugin] = []
+    autopaths, options = [], None
     for name, place in PLUGINS.items():
         setups = found.get(name, [])
-        if name == "rewrite" and setups:
-            plugins.append(Rewrite(setups))
-            continue
         module, _, kind = place.partition(":")
-        for setup in setups:
+        for setup in [setups] if setups and name in _COMBINED else setups:
             made = getattr(import_module(f"{__package__}.plugins.{module}"), kind)(setup)
             plugins.append(made)
             if name == "kubernetes":
                 made.is_alone = found.keys() <= _WITHOUT_INFLUENCE
                 server.uses_cluster = True
                 server.uses_pods |= made.options.pods == "verified"
+                options = made.options
+            elif name == "autopath":
+                autopaths.append(made)
+    for autopath in autopaths:
+        autopath.use_kubernetes(options)
     return plugins
 
 
@@ -179,7 +211,8 @@ def _interval(directive: Directive) -> float:
 
 def _unknown(directive: Directive) -> Exception:
     if directive.name in NOT_EMULATED.split():
-        text = f"plugin {directive.name!r} is not emulated; available: {', '.join(sorted(PLUGINS))}"
+        available = ", ".join(sorted((*PLUGINS, "bind")))
+        text = f"plugin {directive.name!r} is not emulated; available: {available}"
         return directive.line.error(text)
     return directive.line.error(f"Unknown directive '{directive.name}'")
 
