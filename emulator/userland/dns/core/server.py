@@ -52,9 +52,9 @@ ENDPOINTS: Final = {"health": ":8080", "ready": ":8181", "prometheus": "localhos
 RELOAD_S: Final = 30.0
 MIN_RELOAD_S: Final = 2.0
 # Nothing to do here: their effect is that of the emulator anyway, or is not observable.
-WITHOUT_EFFECT: Final = frozenset(
-    {"debug", "bufsize", "cancel", "minimal", "metadata", "multisocket", "timeouts"}
-)
+WITHOUT_EFFECT: Final = frozenset({"debug", "metadata", "multisocket"})
+# Accepted with a warning, because common Corefiles have them.
+IGNORED: Final = frozenset({"bufsize", "cancel", "minimal", "timeouts"})
 # Plugins of CoreDNS that the emulator does not have.
 NOT_EMULATED: Final = (
     "acl any auto azure chaos clouddns dns64 dnssec dnstap erratic etcd geoip "
@@ -176,6 +176,8 @@ def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environme
             found.setdefault(name, []).append(
                 Setup(directive, block.zones, lookup=port.answer, **given._asdict())
             )
+        elif name in IGNORED:
+            given.log(f"[WARNING] plugin/{name}: this plugin is not emulated and has no effect")
         elif name != "bind" and name not in WITHOUT_EFFECT:
             raise _unknown(directive)
     plugins: list[Plugin] = []

@@ -139,3 +139,8 @@ def test_bind_limits_the_addresses_also_after_a_reload() -> None:
         assert await accepts_after("eth0", "Reloading complete")
 
     in_virtual_time(scenario)
+
+
+def test_a_plugin_that_is_accepted_without_effect_warns() -> None:
+    (line,) = NameServer(". {\nbufsize 1232\n}").log
+    assert line == "[WARNING] plugin/bufsize: this plugin is not emulated and has no effect"
