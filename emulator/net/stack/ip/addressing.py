@@ -23,7 +23,10 @@ from podwire.emulator.net.stack.ip.fib import (
 from podwire.emulator.net.stack.records import AddrInfo
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.emulator.net.stack.devices.base import Device
+    from podwire.emulator.net.stack.ip.fib import Fib
     from podwire.emulator.net.stack.netns import NetNs
 
 # Addresses of one device; Linux has no limit; more is taken for a mistake.
@@ -137,15 +140,23 @@ class Addressing:
             present.remove(each)
             self._forget_source(each.ip)
         if not present:
-            self._ns.main.remove_where(lambda route: route.dev == dev)
+            self._remove_routes(lambda route: route.dev == dev)
             self._set_nexthops_dead(dev, dead=True)
         self._ns.kernel.invalidate_flows()
+
+    def _tables(self) -> list[Fib]:
+        """Every table but ``local``."""
+        return [fib for name, fib in self._ns.tables().items() if name != "local"]
+
+    def _remove_routes(self, predicate: Callable[[Route], bool]) -> None:
+        for fib in self._tables():
+            fib.remove_where(predicate)
 
     def _forget_source(self, ip: int) -> None:
         """fib_sync_down_addr: remove the routes whose preferred source is gone."""
         if self._ns.is_local(ip):
             return
-        self._ns.main.remove_where(lambda route: route.src == ip)
+        self._remove_routes(lambda route: route.src == ip)
         for device in self._ns.link_table.sorted():
             self._ns.netfilter.address_gone(device.name, ip)
 
@@ -188,22 +199,22 @@ class Addressing:
 
         A route goes with its last live next hop, or with any whose device is unregistered.
         """
-        main = self._ns.main
-        if not main.multipaths:
-            return
-        for route in [route for route in main if any(hop.dev == dev for hop in route.nexthops)]:
-            hops = tuple(
-                replace(hop, dead=dead) if hop.dev == dev else hop for hop in route.nexthops
-            )
-            if gone or all(hop.dead for hop in hops):
-                main.remove(route)
-            elif hops != route.nexthops:
-                main.exchange(route, replace(route, nexthops=hops))
+        for fib in self._tables():
+            if not fib.multipaths:
+                continue
+            for route in [route for route in fib if route.nexthops and route.uses(dev)]:
+                hops = tuple(
+                    replace(hop, dead=dead) if hop.dev == dev else hop for hop in route.nexthops
+                )
+                if gone or all(hop.dead for hop in hops):
+                    fib.remove(route)
+                elif hops != route.nexthops:
+                    fib.exchange(route, replace(route, nexthops=hops))
 
     def device_down(self, device: Device) -> None:
         """fib_disable_ip: remove every route through the device; local addresses stay."""
         ns = self._ns
-        ns.main.remove_where(lambda route: route.dev == device.name)
+        self._remove_routes(lambda route: route.dev == device.name)
         self._set_nexthops_dead(device.name, dead=True)
         ns.local.remove_where(
             lambda route: (
@@ -218,7 +229,7 @@ class Addressing:
             if addr in self._addrs.get(device.name, ()):
                 self.delete(device.name, addr.ip, addr.length)
         self._addrs.pop(device.name, None)
-        self._ns.main.remove_where(lambda route: route.dev == device.name)
+        self._remove_routes(lambda route: route.dev == device.name)
         self._set_nexthops_dead(device.name, dead=True, gone=True)
         self._ns.local.remove_where(lambda route: route.dev == device.name)
 
@@ -226,12 +237,12 @@ class Addressing:
         """Addresses and routes follow a device's new name."""
         if old in self._addrs:
             self._addrs[new] = [replace(addr, dev=new) for addr in self._addrs.pop(old)]
-        for fib in (self._ns.main, self._ns.local):
+        for fib in self._ns.tables().values():
             for route in fib.remove_where(lambda route: route.dev == old):
                 fib.insert(replace(route, dev=new))
-        for route in [route for route in self._ns.main if route.nexthops]:
-            hops = tuple(replace(hop, dev=new) if hop.dev == old else hop for hop in route.nexthops)
-            self._ns.main.exchange(route, replace(route, nexthops=hops))
+            for route in [route for route in fib if route.nexthops]:
+                hops = tuple(replace(hop, dev=new) if hop.dev == old else hop for hop in route.nexthops)
+                fib.exchange(route, replace(route, nexthops=hops))
 
     # -- routes ----------------------------------------------------------------------------------
 
@@ -239,21 +250,23 @@ class Addressing:
         """``ip route add|replace|append|prepend|change``; UsageError with the real text."""
         ns = self._ns
         route = self._checked(route)
-        same = [each for each in ns.main.at(route.dst) if each.metric == route.metric]
+        is_plain = route.table == "main" and route.type is not RouteType.THROW
+        fib = ns.main if is_plain else ns.routing_policy().table(route.table)
+        same = [each for each in fib.at(route.dst) if each.metric == route.metric]
         if same and mode == "add":
             raise UsageError("RTNETLINK answers: File exists")
         if not same and mode == "change":
             raise UsageError("RTNETLINK answers: No such file or directory")
-        if len(ns.main) >= MAX_ROUTES:
+        if len(fib) >= MAX_ROUTES:
             raise UsageError("RTNETLINK answers: Cannot allocate memory")
         if same and mode in ("replace", "change"):
             # fib_table_insert replaces the first of the same prefix and metric.
-            ns.main.remove(same[0])
-            ns.main.insert(route, first=True)
+            fib.remove(same[0])
+            fib.insert(route, first=True)
         else:
-            if mode == "append" and route in same:
+            if route in same:
                 raise UsageError("RTNETLINK answers: File exists")
-            ns.main.insert(route, first=mode == "prepend")
+            fib.insert(route, first=mode == "prepend")
         ns.kernel.invalidate_flows()
 
     def _checked(self, route: Route) -> Route:
@@ -274,7 +287,7 @@ class Addressing:
         if not route.dev:
             raise UsageError("RTNETLINK answers: No such device")
         device = ns.link_table.get(route.dev)
-        if not device.up:
+        if not device.up and route.type is not RouteType.LOCAL:
             raise UsageError("Error: Device for nexthop is not up.")
         return route
 
@@ -313,9 +326,11 @@ class Addressing:
             return route
         if route.dev:
             ns.link_table.get(route.dev)
-        # fib_check_nh_v4_gw looks into the main table alone, so a local address passes, as in
-        # Linux.
-        gateway_route = ns.main.lookup(gateway, route.dev)
+        # fib_check_nh_v4_gw looks into the route's table and main, so a local address passes.
+        own = ns.tables().get(route.table, ns.main)
+        gateway_route = own.lookup(gateway, route.dev)
+        if gateway_route is None or gateway_route.effective_scope != "link":
+            gateway_route = ns.main.lookup(gateway, route.dev)
         if gateway_route is None or gateway_route.type is not RouteType.UNICAST:
             if route.dev:
                 raise UsageError("Error: Nexthop has invalid gateway.")
@@ -329,17 +344,22 @@ class Addressing:
 
     def route_del(self, route: Route) -> None:
         """``ip route del``: the first that has the given fields; UsageError if there is none."""
-        for each in self._ns.main.at(route.dst):
+        fib = self._ns.tables().get(route.table)
+        if fib is None:
+            raise UsageError("Error: FIB table does not exist.")
+        for each in fib.at(route.dst):
             if (
                 (not route.dev or each.dev == route.dev)
                 and (route.gateway is None or _first_gateway(each) == route.gateway)
                 and (not route.metric or each.metric == route.metric)
                 and (route.type is RouteType.UNICAST or each.type is route.type)
+                and route.scope in ("", each.effective_scope)
+                and route.mtu in (0, each.mtu)
                 and (route.src is None or each.src == route.src)
                 and (route.protocol == "boot" or each.protocol == route.protocol)
                 and (not route.nexthops or _same_nexthops(route.nexthops, each.nexthops))
             ):
-                self._ns.main.remove(each)
+                fib.remove(each)
                 self._ns.kernel.invalidate_flows()
                 return
         raise UsageError("RTNETLINK answers: No such process")

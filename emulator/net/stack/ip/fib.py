@@ -1,6 +1,6 @@
 """The routing tables of one namespace: longest prefix first, then metric, then order of arrival.
 
-Every namespace has two tables: ``local`` (filled by addresses, looked up first) and ``main``.
+A namespace has ``local`` (filled by addresses, looked up first) and ``main``; rules.py has more.
 Source: net/ipv4/fib_trie.c; the order of a dump is the trie's, prefixes ascending, longer ones of
 the same network first.
 """
@@ -30,9 +30,10 @@ class RouteType(enum.StrEnum):
     BLACKHOLE = "blackhole"
     UNREACHABLE = "unreachable"
     PROHIBIT = "prohibit"
+    THROW = "throw"
 
 
-DEVICELESS: Final = (RouteType.BLACKHOLE, RouteType.UNREACHABLE, RouteType.PROHIBIT)
+DEVICELESS: Final = (RouteType.BLACKHOLE, RouteType.UNREACHABLE, RouteType.PROHIBIT, RouteType.THROW)
 # Next hops of one route; the kernel's limit is the size of a netlink message.
 MAX_NEXTHOPS: Final = 256
 # Names of RTPROT_* as iproute2's /etc/iproute2/rt_protos has them; others are shown as numbers.

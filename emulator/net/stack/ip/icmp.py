@@ -158,6 +158,15 @@ class IcmpLayer:
             return None
         return found[0]
 
+    def cached_destinations(self) -> list[int]:
+        """The destinations for which a router's report is in force."""
+        return [dst for dst in list(self._path_mtus) if self.path_mtu(dst) is not None]
+
+    def flush_cache(self) -> None:
+        """Forget what routers reported (``ip route flush cache``)."""
+        self._path_mtus.clear()
+        self._ns.kernel.invalidate_flows()
+
     def path_mtu_expires_s(self, dst: int) -> int:
         """Whole seconds until a path MTU expires; 0 if there is none."""
         found = self._path_mtus.get(dst)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.stack.ip.fib import RouteType
+from podwire.emulator.net.stack.ip.fib import RouteType, path_hash
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Collection, Iterable
 
     from podwire.emulator.net.stack.ip.fib import NextHop, Route
     from podwire.emulator.net.stack.netns import NetNs
@@ -23,37 +24,45 @@ def render_ip_route(
     dev: str = "",
     proto: str = "",
     show_table: bool = False,
+    hidden: Collection[str] = (),
+    details: bool = False,
 ) -> str:
-    """Render routes; ``dev`` and ``proto`` are filters, and a filtered field is not repeated."""
+    """Render routes; ``dev`` and ``proto`` are filters, and a filtered field is not repeated.
+
+    ``hidden`` has the keywords of fields that the caller has filtered by.
+    """
+    omitted = {*hidden, "dev" if dev else "", "proto" if proto else "", "" if show_table else "table"}
     lines = [
-        _line(route, style, bool(dev), bool(proto), show_table)
+        _line(route, style, omitted, details)
         for route in routes
         if (not dev or route.dev == dev) and (not proto or route.protocol == proto)
     ]
     return "".join(line + "\n" for line in lines)
 
 
-def _line(route: Route, style: Style, hide_dev: bool, hide_proto: bool, show_table: bool) -> str:
-    """One route: a line, and one more for each next hop of a multipath route."""
-    # Until 2018 these fields were printed with an extra leading space.
-    pad = " " if style == "legacy" else ""
-    text = "" if route.type is RouteType.UNICAST else f"{route.type} "
-    text += _destination(route) + " "
-    if route.gateway is not None:
-        text += f"via {format_ip(route.gateway)} "
-    if route.dev and not hide_dev:
-        text += f"dev {route.dev} "
-    if show_table and route.table != "main":
-        text += f"{pad}table {route.table} "
-    if route.protocol != "boot" and not hide_proto:
-        text += f"{pad}proto {route.protocol} "
+def route_fields(route: Route, hidden: Collection[str], details: bool) -> dict[str, str | int]:
+    """The fields that ``ip route`` prints after the destination, by keyword."""
     scope = route.effective_scope
-    if scope != "global":
-        text += f"{pad}scope {scope} "
-    if route.src is not None:
-        text += f"{pad}src {format_ip(route.src)} "
-    if route.metric:
-        text += f"{pad}metric {route.metric} "
+    fields: dict[str, str | int] = {
+        "via": "" if route.gateway is None else format_ip(route.gateway),
+        "dev": route.dev,
+        "table": route.table if details or route.table != "main" else "",
+        "proto": route.protocol if details or route.protocol != "boot" else "",
+        "scope": scope if details or scope != "global" else "",
+        "src": "" if route.src is None else format_ip(route.src),
+        "metric": route.metric,
+    }
+    return {key: value for key, value in fields.items() if value and key not in hidden}
+
+
+def _line(route: Route, style: Style, hidden: Collection[str], details: bool) -> str:
+    """One route: a line, and one more for each next hop of a multipath route."""
+    # Until 2018 most fields were printed with an extra leading space.
+    pad = " " if style == "legacy" else ""
+    text = "" if route.type is RouteType.UNICAST and not details else f"{route.type} "
+    text += destination_text(route) + " "
+    for key, value in route_fields(route, hidden, details).items():
+        text += f"{'' if key in ('via', 'dev') else pad}{key} {value} "
     if route.onlink:
         text += "onlink "
     # Kernels of that time (3.10) do not report it.
@@ -78,7 +87,8 @@ def _nexthop(hop: NextHop, style: Style) -> str:
     return f"\n\tnexthop {via}{' '.join(tail)} "
 
 
-def _destination(route: Route) -> str:
+def destination_text(route: Route) -> str:
+    """The destination as ``ip route`` prints it."""
     if route.dst.length == 0:
         return "default"
     if route.dst.length == 32:
@@ -94,39 +104,84 @@ _ROUTE_ERRORS = {
 }
 
 
-def render_route_get(
-    ns: NetNs, dst: int, *, src: int | None = None, oif: str = "", style: Style = "current"
-) -> tuple[str, str]:
-    """``ip route get DST [from SRC] [oif DEV]``: (output, error), one of them empty."""
-    if src is not None and not ns.is_local(src):
-        return "", "RTNETLINK answers: Network is unreachable"
-    route = ns.route_output(dst, oif)
+def lookup_route(ns: NetNs, dst: int, src: int | None, iif: str, oif: str, mark: int) -> Route:
+    """The route that ``ip route get`` finds; raises UsageError with the kernel's error."""
+    if iif:
+        route = ns.route_input(dst, src or 0, iif, mark)
+        if not src or ns.is_local(src):
+            if not (src and ns.device_sysctl("accept_local", iif)):
+                raise UsageError("RTNETLINK answers: Invalid argument")
+        elif route is not None and route.type not in _ROUTE_ERRORS:
+            if not ns.passes_rp_filter(src, dst, iif, route, mark):
+                raise UsageError("RTNETLINK answers: Invalid cross-device link")
+        is_delivered = route is not None and route.type in (RouteType.LOCAL, RouteType.BROADCAST)
+        if not is_delivered and not ns.forwards(iif):
+            raise UsageError("RTNETLINK answers: No route to host")
+        if route is not None:
+            route = route.path(path_hash(src or 0, dst))
+    elif src and not ns.is_local(src):
+        route = None
+    else:
+        route = ns.route_output(dst, oif, path_hash(src, dst) if src else 0, src or 0, mark)
     if route is None:
-        return "", "RTNETLINK answers: Network is unreachable"
+        raise UsageError("RTNETLINK answers: Network is unreachable")
     if route.type in _ROUTE_ERRORS:
-        return "", _ROUTE_ERRORS[route.type]
-    pad = " " if style == "legacy" else ""
+        raise UsageError(_ROUTE_ERRORS[route.type])
+    return route
+
+
+def route_get_fields(
+    ns: NetNs, route: Route, dst: int, src: int | None, mark: int
+) -> dict[str, str | int]:
+    """The fields that ``ip route get`` prints after the destination, by keyword."""
+    chosen = ns.preferred_source(route, dst) if src is None else None
+    # Without rules Linux keeps local and main in one trie, and reports main.
+    has_rules = ns.policy is not None and ns.policy.has_custom_rules
+    fields: dict[str, str | int] = {
+        "from": "" if src is None else format_ip(src),
+        "via": "" if route.gateway is None else format_ip(route.gateway),
+        "dev": "lo" if route.type is RouteType.LOCAL else route.dev,
+        "table": route.table if has_rules and route.table != "main" else "",
+        "src": "" if chosen is None else format_ip(chosen),
+        "mark": mark,
+    }
+    return {key: value for key, value in fields.items() if value}
+
+
+def cache_flags(route: Route) -> list[str]:
+    """The flags that ``ip route get`` prints after ``cache``."""
+    return {RouteType.LOCAL: ["local"], RouteType.BROADCAST: ["local", "brd"]}.get(route.type, [])
+
+
+def render_route_get(
+    ns: NetNs,
+    dst: int,
+    *,
+    src: int | None = None,
+    oif: str = "",
+    iif: str = "",
+    mark: int = 0,
+    style: Style = "current",
+) -> tuple[str, str]:
+    """``ip route get``: (output, error), one of them empty."""
+    try:
+        route = lookup_route(ns, dst, src, iif, oif, mark)
+    except UsageError as error:
+        return "", str(error)
     text = "" if route.type is RouteType.UNICAST else f"{route.type} "
     text += f"{format_ip(dst)} "
-    if src is not None:
-        text += f"from {format_ip(src)} "
-    if route.gateway is not None:
-        text += f"via {format_ip(route.gateway)} "
-    text += f"dev {'lo' if route.type is RouteType.LOCAL else route.dev} "
-    if src is None:
-        chosen = ns.preferred_source(route, dst)
-        if chosen is not None:
-            text += f"{pad}src {format_ip(chosen)} "
-    if style == "current":
+    for key, value in route_get_fields(ns, route, dst, src, mark).items():
+        pad = " " if style == "legacy" and key in ("table", "src", "mark") else ""
+        text += f"{pad}{key} {hex(mark) if key == 'mark' and mark >= 16 else value} "
+    if style == "current" and not iif:
         text += "uid 0 "
-    cache = "    cache "
-    if route.type is RouteType.LOCAL:
-        cache += "<local> "
-    elif route.type is RouteType.BROADCAST:
-        cache += "<local,brd> "
+    flags = cache_flags(route)
+    cache = f"    cache <{','.join(flags)}> " if flags else "    cache "
     mtu = ns.path_mtu(dst)
     if mtu is not None:
         cache += f"expires {ns.icmp.path_mtu_expires_s(dst)}sec mtu {mtu} "
     elif route.mtu:
         cache += f"mtu {route.mtu} "
+    if iif:
+        cache += f"iif {iif} "
     return f"{text}\n{cache}\n", ""

@@ -46,7 +46,7 @@ def _hardware(link: LinkInfo) -> str:
     return f"    link/ether {format_mac(link.mac)} brd ff:ff:ff:ff:ff:ff\n"
 
 
-def render_routes(routes: Iterable[Route]) -> str:
+def render_routes(routes: Iterable[Route], *, show_table: bool = False) -> str:
     """The output of ``ip route``."""
     lines = []
     for route in routes:
@@ -58,6 +58,8 @@ def render_routes(routes: Iterable[Route]) -> str:
             text += f"via {format_ip(route.gateway)} "
         if route.dev:
             text += f"dev {route.dev} "
+        if show_table and route.table != "main":
+            text += f"table {route.table} "
         if route.effective_scope != "global":
             text += f"scope {route.effective_scope} "
         if route.src is not None:

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
+import re
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip, parse_mac
+from podwire.emulator.net.addr import Prefix, parse_ip, parse_mac
 from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.show.route import Style
     from podwire.emulator.userland.shell.context import ShellContext
+
+TABLE_IDS: Final = {"default": 253, "main": 254, "local": 255}
 
 
 @dataclass(slots=True)
@@ -24,6 +31,9 @@ class Options:
     details: bool = False
     brief: bool = False
     oneline: bool = False
+    json: bool = False
+    pretty: bool = False
+    timestamp: str = ""  # "long" or "short"
     netns: str = ""
     words: list[str] = field(default_factory=list)
 
@@ -59,6 +69,78 @@ def is_verb(verb: str, *names: str) -> bool:
 def unknown_verb(request: Request, obj: str) -> CommandError:
     """The error for a verb that the object does not have."""
     return CommandError(f'Command "{request.verb}" is unknown, try "ip {obj} help".')
+
+
+def not_emulated(what: str) -> CommandError:
+    """The error for something that the real tool does and this one does not."""
+    return CommandError(f"Error: {what} is not emulated.", 2)
+
+
+def garbage(word: str, keyword: str) -> CommandError:
+    """The error for a second word without a keyword."""
+    return CommandError(f'Error: either "{keyword}" is duplicate, or "{word}" is a garbage.')
+
+
+def wrong(text: str, reason: str) -> CommandError:
+    """The error for an invalid value."""
+    return CommandError(f'Error: argument "{text}" is wrong: {reason}')
+
+
+def parse_u32(text: str) -> int | None:
+    """Parse a decimal or hexadecimal number of 32 bits; None if it is neither."""
+    is_hex = re.fullmatch(r"0[xX][0-9a-fA-F]{1,8}", text)
+    number = int(text, 16) if is_hex else whole_number(text)
+    return number if number is not None and number < 1 << 32 else None
+
+
+def parse_prefix(text: str) -> Prefix:
+    """Parse ``ADDRESS[/LENGTH]``, keeping the host bits; the address may be short, as in 10/8."""
+    if text in ("default", "any", "all"):
+        return Prefix(0, 0)
+    address, slash, length_text = text.partition("/")
+    length = whole_number(length_text) if slash else 32
+    with contextlib.suppress(UsageError):
+        if slash and address.count(".") < 3:
+            address += ".0" * (3 - address.count("."))
+        if length is not None and length <= 32:
+            return Prefix(parse_ip(address), length)
+    raise CommandError(f'Error: any valid prefix is expected rather than "{text}".', 1)
+
+
+def parse_network(text: str) -> Prefix:
+    """Parse a prefix and clear its host bits."""
+    prefix = parse_prefix(text)
+    return Prefix.of(prefix.network, prefix.length)
+
+
+def parse_table(text: str, reason: str) -> str:
+    """Return the name of a routing table, or its number if it has no name."""
+    number = TABLE_IDS.get(text) or parse_u32(text)
+    if number is None:
+        raise wrong(text, reason)
+    names = {0: "main"} | {value: name for name, value in TABLE_IDS.items()}
+    return names.get(number, str(number))
+
+
+def parse_scope(text: str) -> str:
+    """Return the name of a scope."""
+    name = {"0": "global", "universe": "global", "200": "site", "253": "link", "254": "host"}.get(text, text)
+    if name not in ("global", "site", "link", "host"):
+        raise wrong(text, 'invalid "scope"')
+    return name
+
+
+def print_json(request: Request, items: Iterable[object]) -> None:
+    """Print the output of ``-j``."""
+    if request.options.pretty:
+        request.ctx.out(json.dumps(list(items), indent=4) + "\n")
+    else:
+        request.ctx.out(json.dumps(list(items), separators=(",", ":")) + "\n")
+
+
+def print_records(request: Request, text: str) -> None:
+    """Print records whose further lines are indented; ``-o`` joins the lines of each."""
+    request.ctx.out(re.sub(r"\n(?=[ \t])", r"\\", text) if request.options.oneline else text)
 
 
 def check_shown_device(ns: NetNs, name: str) -> str:
@@ -110,9 +192,9 @@ def next_word(words: list[str], after: str) -> str:
 
 
 def parse_number(text: str, name: str) -> int:
-    """Parse a decimal number of 32 bits."""
-    number = whole_number(text)
-    if number is None or number >= 1 << 32:
+    """Parse a number of 32 bits."""
+    number = parse_u32(text)
+    if number is None:
         raise CommandError(f'Error: argument "{text}" is wrong: Invalid "{name}" value')
     return number
 

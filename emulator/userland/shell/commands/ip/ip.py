@@ -16,6 +16,7 @@ from podwire.emulator.userland.shell.commands.ip.common import (
 from podwire.emulator.userland.shell.commands.ip.link import link
 from podwire.emulator.userland.shell.commands.ip.neighbour import neighbour
 from podwire.emulator.userland.shell.commands.ip.route import route
+from podwire.emulator.userland.shell.commands.ip.rule import rule
 from podwire.emulator.userland.shell.commands.ip.tunnel import tunnel
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.run import run_command
@@ -110,10 +111,7 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
             case "netns":
                 return await _netns(request)
             case "rule":
-                ctx.out(
-                    "0:\tfrom all lookup local\n32766:\tfrom all lookup main\n"
-                    "32767:\tfrom all lookup default\n"
-                )
+                rule(request)
             case _:
                 ctx.err(COMMAND.usage)
                 return 255

@@ -2,155 +2,256 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import TYPE_CHECKING
+import re
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.fib import PROTOCOLS, NextHop, Route, RouteType, protocol_name
-from podwire.emulator.net.stack.show.route import render_ip_route, render_route_get
-from podwire.emulator.userland.shell.commands.ip import busybox
+from podwire.emulator.net.stack.show.route import lookup_route, render_ip_route, render_route_get
+from podwire.emulator.userland.shell.commands.ip import busybox, json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
-    CommandError,
-    Request,
-    check_device,
-    is_verb,
-    next_word,
-    parse_address,
-    parse_number,
-    style_of,
-    unknown_verb,
+    TABLE_IDS, CommandError, Request, check_device, garbage, is_verb, next_word, not_emulated,
+    parse_address, parse_network, parse_number, parse_prefix, parse_scope, parse_table, print_json,
+    print_records, style_of, unknown_verb, wrong,
 )
 from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
+
+    from podwire.emulator.net.stack.netns import NetNs
+
+_TYPES: Final = tuple(each.value for each in RouteType)
+_SYNONYMS: Final = {
+    "oif": "dev", "protocol": "proto", "priority": "metric", "preference": "metric",
+    "fwmark": "mark", "cached": "cache", "cloned": "cache",
+}
+_NOT_EMULATED: Final = (
+    *("tos", "dsfield", "realm", "realms", "vrf", "nhid", "encap", "expires", "pref", "from"),
+    *("advmss", "rtt", "rttvar", "rto_min", "reordering", "window", "cwnd", "initcwnd", "lock"),
+    *("initrwnd", "ssthresh", "hoplimit", "features", "quickack", "congctl", "pervasive", "iif"),
+    *("multicast", "anycast", "nat", "uid", "ipproto", "sport", "dport", "notify", "connected"),
+)
 
 
 def route(request: Request) -> None:
-    """show, get, add, replace, append, change, delete."""
+    """show, flush, get, add, replace, append, prepend, change, delete."""
     verb = request.verb
-    if is_verb(verb, "show", "list", "lst"):
-        _route_show(request)
-    elif verb == "get":
-        _route_get(request)
-    elif is_verb(verb, "add"):
-        request.ns.route_add(_parse_route(request.words))
-    elif is_verb(verb, "replace"):
-        request.ns.route_replace(_parse_route(request.words))
-    elif is_verb(verb, "append", "change", "prepend"):
-        mode = next(each for each in ("append", "change", "prepend") if each.startswith(verb))
+    mode = next((m for m in ("add", "change", "replace", "prepend", "append") if is_verb(verb, m)), "")
+    if mode:
         request.ns.route_change(_parse_route(request.words), mode=mode)
+    elif is_verb(verb, "show", "list", "lst"):
+        _show(request)
+    elif is_verb(verb, "get"):
+        _get(request)
     elif is_verb(verb, "delete"):
         request.ns.route_del(_parse_route(request.words))
+    elif is_verb(verb, "flush"):
+        _flush(request)
     elif verb == "help":
         raise CommandError("Usage: ip route { list | flush } SELECTOR")
+    elif verb in ("save", "restore", "showdump", "test"):
+        raise not_emulated(f'"ip route {verb}"')
     else:
         raise unknown_verb(request, "route")
 
 
-def _route_show(request: Request) -> None:
-    words = list(request.words)
-    table, dev, wanted, protocol = "main", "", "", ""
+@dataclass(slots=True)
+class _Selector:
+    """The routes to show or flush: a test for each keyword that was given."""
+
+    table: str = "main"
+    tests: dict[str, Callable[[Route], bool]] = field(default_factory=dict)
+
+    def routes(self, ns: NetNs) -> list[Route]:
+        names = [self.table]
+        if self.table == "all":
+            # The order of the kernel's hash table.
+            names = sorted(ns.tables(), key=lambda name: (TABLE_IDS.get(name) or int(name)) % 256)
+        found = [each for name in names for each in ns.routes(name)]
+        return [each for each in found if all(test(each) for test in self.tests.values())]
+
+
+def _parse_selector(request: Request) -> _Selector:
+    words, selector = list(request.words), _Selector()
     while words:
         word = words.pop(0)
-        match word:
-            case "table":
-                table = next_word(words, word)
-            case "dev":
-                dev = next_word(words, word)
-                check_device(request.ns, dev)
-            case "proto" | "protocol":
-                protocol = _protocol(next_word(words, word))
-            case "exact" | "root" | "match" | "to":
-                wanted = next_word(words, word)
-            case "scope" | "type":
-                next_word(words, word)
-            case _:
-                wanted = word
-    tables = ("main", "local") if table == "all" else (table,)
-    for each in tables:
-        routes = request.ns.routes(each)
-        if wanted:
-            prefix = _prefix(wanted)
-            routes = tuple(route for route in routes if route.dst == prefix)
-        if request.ctx.style == "busybox":
-            text = busybox.render_routes(routes)
+        word = _SYNONYMS.get(word, word)
+        if word == "to":
+            word = next_word(words, word)
+        if word == "cache":
+            selector.table = word
+        elif word == "table":
+            value = next_word(words, word)
+            if value in ("all", "0", "cache"):
+                selector.table = "all" if value == "0" else value
+            else:
+                selector.table = parse_table(value, "table id value is invalid")
+        elif word in ("dev", "proto", "scope", "type", "via", "src", "metric", "root", "match", "exact"):
+            value = next_word(words, word)
+            if value != "all" or word not in ("proto", "scope"):
+                selector.tests[word] = _test(request.ns, word, value)
+        elif word in _NOT_EMULATED:
+            raise not_emulated(f'"{word}"')
         else:
-            text = render_ip_route(
-                routes,
-                style=style_of(request.ctx),
-                dev=dev,
-                proto=protocol,
-                show_table=table == "all",
-            )
-        request.ctx.out(text)
+            selector.tests["exact"] = _test(request.ns, "exact", word)
+    return selector
 
 
-def _route_get(request: Request) -> None:
-    words = [word for word in request.words if word != "to"]
-    if not words:
-        raise CommandError("need at least a destination address")
-    target = words.pop(0)
-    oif, source = "", ""
+def _test(ns: NetNs, keyword: str, value: str) -> Callable[[Route], bool]:
+    if keyword == "dev":
+        check_device(ns, value)
+        return lambda each: each.uses(value)
+    if keyword == "proto":
+        protocol = _protocol(value)
+        return lambda each: each.protocol == protocol
+    if keyword == "scope":
+        scope = parse_scope(value)
+        return lambda each: each.effective_scope == scope
+    if keyword == "type":
+        if value not in (*_TYPES, "multicast", "anycast", "nat"):
+            raise wrong(value, "node type value is invalid")
+        return lambda each: each.type == value
+    if keyword == "metric":
+        metric = parse_number(value, keyword)
+        return lambda each: each.metric == metric
+    prefix = parse_network(value)
+    tests: dict[str, Callable[[Route], bool]] = {
+        "via": lambda each: (each.gateway or 0) in prefix,
+        "src": lambda each: (each.src or 0) in prefix,
+        "root": lambda each: each.dst.length >= prefix.length and each.dst.network in prefix,
+        "match": lambda each: each.dst.length <= prefix.length and prefix.network in each.dst,
+        "exact": lambda each: each.dst == prefix,
+    }
+    return tests[keyword]
+
+
+def _show(request: Request) -> None:
+    selector, options = _parse_selector(request), request.options
+    if selector.table == "cache":
+        _show_cache(request, selector)
+        return
+    routes = [] if options.family == "inet6" else selector.routes(request.ns)
+    hidden = {*selector.tests, "" if selector.table == "all" else "table"}
+    if options.json:
+        print_json(request, (json_output.route(each, hidden, options.details) for each in routes))
+    elif request.ctx.style == "busybox":
+        request.ctx.out(busybox.render_routes(routes, show_table=selector.table == "all"))
+    else:
+        style = style_of(request.ctx)
+        text = render_ip_route(routes, style=style, show_table=True, hidden=hidden, details=options.details)
+        print_records(request, text)
+
+
+def _show_cache(request: Request, selector: _Selector) -> None:
+    if selector.tests or request.options.json:
+        raise not_emulated("the route cache with a selector or -json")
+    for dst in request.ns.icmp.cached_destinations():
+        text, _ = render_route_get(request.ns, dst)
+        print_records(request, re.sub(r"(src \S+ )?uid 0 ", "", text))
+
+
+def _flush(request: Request) -> None:
+    if not request.words:
+        raise CommandError('"ip route flush" requires arguments.')
+    selector, ns = _parse_selector(request), request.ns
+    if selector.table == "cache":
+        if selector.tests:
+            raise not_emulated("the route cache with a selector")
+        ns.icmp.flush_cache()
+    elif selector.table == "all" or selector.table in ns.tables():
+        for each in selector.routes(ns):
+            hops = tuple(replace(hop, linkdown=False) for hop in each.nexthops)
+            ns.tables()[each.table].remove(replace(each, linkdown=False, nexthops=hops))
+        ns.invalidate_flows()
+
+
+def _get(request: Request) -> None:
+    words, ns = list(request.words), request.ns
+    given: dict[str, str] = {}
+    fibmatch = False
     while words:
         word = words.pop(0)
-        if word in ("oif", "dev"):
-            oif = next_word(words, word)
-        elif word in ("from", "src"):
-            source = next_word(words, word)
-    try:
-        dst = parse_ip(target.partition("/")[0])
-    except UsageError:
-        raise CommandError(
-            f'Error: any valid prefix is expected rather than "{target}".', 1
-        ) from None
-    output, failure = render_route_get(
-        request.ns,
-        dst,
-        src=parse_address(source) if source else None,
-        oif=oif,
-        style=style_of(request.ctx),
-    )
-    if failure:
-        raise UsageError(failure)
-    request.ctx.out(output)
+        word = _SYNONYMS.get(word, word)
+        if word in ("to", "from", "dev", "iif", "mark"):
+            given[word] = next_word(words, word)
+        elif word == "fibmatch":
+            fibmatch = True
+        elif word in _NOT_EMULATED:
+            raise not_emulated(f'"{word}"')
+        else:
+            parse_prefix(word)
+            given["to"] = word
+    if "to" not in given:
+        raise CommandError("need at least a destination address")
+    dst = parse_prefix(given["to"]).network
+    src = parse_prefix(given["from"]).network if "from" in given else None
+    iif, oif = given.get("iif", ""), given.get("dev", "")
+    for name in filter(None, (iif, oif)):
+        check_device(ns, name)
+    mark = parse_number(given.get("mark", "0"), "mark")
+    found, style = lookup_route(ns, dst, src, iif, oif, mark), style_of(request.ctx)
+    if fibmatch:
+        whole = [each for each in ns.tables()[found.table].at(found.dst) if each.uses(found.dev)]
+        found = whole[0] if whole else found
+    if request.options.json and fibmatch:
+        print_json(request, [json_output.route(found, (), False)])
+    elif request.options.json:
+        print_json(request, [json_output.route_get(ns, found, dst, src, iif, mark)])
+    elif fibmatch:
+        print_records(request, render_ip_route([found], style=style, show_table=True))
+    else:
+        text, _ = render_route_get(ns, dst, src=src, oif=oif, iif=iif, mark=mark, style=style)
+        print_records(request, text)
 
 
 def _parse_route(words: Sequence[str]) -> Route:
     rest = list(words)
     kind = RouteType.UNICAST
     dst: Prefix | None = None
-    fields: dict[str, object] = {}
+    fields: dict[str, Any] = {}
     while rest:
         word = rest.pop(0)
-        if word in ("blackhole", "unreachable", "prohibit", "unicast", "local"):
-            kind = RouteType(word)
-        elif word == "nexthop":
-            fields["nexthops"] = _parse_nexthops(rest)
-            break
-        elif word == "onlink":
-            fields["onlink"] = True
-        elif word in ("via", "dev", "src", "metric", "proto", "protocol", "scope", "mtu", "table"):
-            value = next_word(rest, word)
-            if word in ("via", "src"):
-                key = "gateway" if word == "via" else "src"
-                fields[key] = parse_address(value)
-            elif word in ("metric", "mtu"):
-                fields[word] = parse_number(value, word)
-            elif word.startswith("proto"):
-                fields["protocol"] = _protocol(value)
-            else:
-                fields[word] = value
-        elif word == "to":
-            continue
-        elif dst is None:
-            dst = _prefix(word)
-        else:
-            raise CommandError(f'Error: either "to" is duplicate, or "{word}" is a garbage.')
+        match _SYNONYMS.get(word, word):
+            case "nexthop":
+                fields["nexthops"] = _parse_nexthops(rest)
+                break
+            case "onlink":
+                fields["onlink"] = True
+            case "via":
+                value = next_word(rest, word)
+                fields["gateway"] = parse_address(next_word(rest, word) if value == "inet" else value)
+            case "src":
+                fields["src"] = parse_address(next_word(rest, word))
+            case "dev":
+                fields["dev"] = next_word(rest, word)
+            case "metric" | "mtu" as key:
+                if rest[:1] == ["lock"]:
+                    raise not_emulated('"lock"')
+                fields[key] = parse_number(next_word(rest, word), key)
+            case "proto":
+                fields["protocol"] = _protocol(next_word(rest, word))
+            case "scope":
+                fields["scope"] = parse_scope(next_word(rest, word))
+            case "table":
+                fields["table"] = parse_table(next_word(rest, word), '"table" value is invalid')
+            case _ if word in _NOT_EMULATED:
+                raise not_emulated(f'"{word}"')
+            case _ if dst is not None:
+                raise garbage(word, "to")
+            case _:
+                if word == "to":
+                    word = next_word(rest, word)
+                if word in _TYPES:
+                    kind, word = RouteType(word), next_word(rest, word)
+                dst = parse_prefix(word)
     if dst is None:
         raise UsageError("RTNETLINK answers: Invalid argument")
-    return Route(dst, type=kind, **fields)  # type: ignore[arg-type]  # checked word by word above
+    if kind in (RouteType.LOCAL, RouteType.BROADCAST):
+        fields.setdefault("table", "local")
+    return Route(dst, type=kind, **fields)
 
 
 def _protocol(text: str) -> str:
@@ -197,18 +298,3 @@ def _split(words: list[str], at: str) -> list[list[str]]:
         else:
             parts[-1].append(word)
     return parts
-
-
-def _prefix(text: str) -> Prefix:
-    if text in ("default", "any", "all", "0/0"):
-        return Prefix(0, 0)
-    try:
-        return Prefix.parse(text)
-    except UsageError:
-        try:
-            Prefix.parse(text, strict=False)
-        except UsageError:
-            raise CommandError(
-                f'Error: any valid prefix is expected rather than "{text}".', 1
-            ) from None
-        raise UsageError("RTNETLINK answers: Invalid argument") from None
