@@ -41,7 +41,9 @@ class NamespaceView(Protocol):
     def address_type_on(self, ip: int, dev: str) -> AddressType:
         """The same where only the addresses of one device are local."""
 
-    def reverse_path_ok(self, src: int, dev: str, *, loose: bool, accept_local: bool) -> bool:
+    def reverse_path_ok(
+        self, src: int, dev: str, *, loose: bool, accept_local: bool, dst: int = 0, mark: int = 0
+    ) -> bool:
         """True if a reply to ``src`` would leave by ``dev``, or anywhere if ``loose``."""
 
     def primary_address(self, dev: str, dst: int) -> int | None:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.devices.tunnel import Ipip, Vxlan
     from podwire.emulator.net.stack.hooks import LocalDelivery
+    from podwire.emulator.net.stack.ip.rules import RoutingPolicy
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo
     from podwire.emulator.net.stack.timers import Timer
@@ -76,6 +77,8 @@ class NetNs:
         self.drops: dict[DropReason, Counter] = defaultdict(Counter)
         self.main = Fib()
         self.local = Fib()
+        # None while there are only the default rules and these two tables.
+        self.policy: RoutingPolicy | None = None
         self.link_table = Links(self)
         self.addressing = Addressing(self)
         self.vteps: dict[tuple[int, int], Vxlan] = {}
@@ -172,6 +175,19 @@ class NetNs:
         """Remove the first route that has the given fields."""
         self.addressing.route_del(route)
 
+    def routing_policy(self) -> RoutingPolicy:
+        """The routing rules; from the first call on, every lookup follows them."""
+        if self.policy is None:
+            from podwire.emulator.net.stack.ip.rules import RoutingPolicy
+
+            self.policy = RoutingPolicy(self)
+        return self.policy
+
+    def tables(self) -> dict[str, Fib]:
+        """The routing tables, by name or decimal number."""
+        policy = self.policy
+        return {"main": self.main, "local": self.local} if policy is None else policy.tables
+
     def neigh_replace(
         self,
         dev: str,
@@ -218,10 +234,12 @@ class NetNs:
 
     def routes(self, table: str = "main") -> tuple[Route, ...]:
         """The routes of a table in the order of ``ip route``."""
-        fib = {"main": self.main, "local": self.local}.get(table)
+        fib = self.tables().get(table)
         if fib is None:
+            if table.isdigit() or table == "default":
+                raise UsageError("Error: ipv4: FIB table does not exist.\nDump terminated")
             raise UsageError(f'Error: argument "{table}" is wrong: table id value is invalid')
-        if table != "main":
+        if table == "local":
             return tuple(fib)
         no_carrier = {name for name, device in self.devices.items() if not device.carrier}
         return tuple(_with_linkdown(route, no_carrier) if no_carrier else route for route in fib)
@@ -264,19 +282,46 @@ class NetNs:
         route = self.local.match(ip)
         return None if route is None else route.type
 
-    def route_output(self, dst: int, oif: str = "", flow_hash: int = 0) -> Route | None:
+    def route_output(
+        self, dst: int, oif: str = "", flow_hash: int = 0, src: int = 0, mark: int = 0
+    ) -> Route | None:
         """The route a locally generated packet to ``dst`` takes; None if there is none.
 
         ``flow_hash`` is the path_hash of its flow, for routes with several next hops.
         """
-        route = self.local.lookup(dst)
-        if route is not None and (not oif or route.type is RouteType.LOCAL or route.dev == oif):
-            return route
-        route = self.main.lookup(dst, oif, flow_hash)
+        if self.policy is not None:
+            route = self.policy.lookup(dst, src, "lo", oif, mark)
+            route = route.path(flow_hash) if route is not None else None
+        else:
+            route = self.local.lookup(dst)
+            if route is not None and (not oif or route.type is RouteType.LOCAL or route.dev == oif):
+                return route
+            route = self.main.lookup(dst, oif, flow_hash)
         if route is None and oif and oif in self.devices:
             # A socket bound to a device takes anything as on link (ip_route_output_key).
             return Route(Prefix(dst, 32), dev=oif, scope="link")
         return route
+
+    def route_input(self, dst: int, src: int, iif: str, mark: int = 0) -> Route | None:
+        """The route of a packet that arrived by ``iif``, with all its next hops."""
+        if self.policy is not None:
+            return self.policy.lookup(dst, src, iif, "", mark)
+        return self.local.lookup(dst) or self.main.match(dst)
+
+    def passes_rp_filter(
+        self, src: int, dst: int, iif: str, route: Route | None, mark: int
+    ) -> bool:
+        """Apply rp_filter to a packet that takes ``route`` (__fib_validate_source)."""
+        mode = self.device_sysctl("rp_filter", iif)
+        if not mode:
+            return True
+        if self.policy is None:
+            back = self.main.match(src)
+        else:
+            out = route.dev if route is not None and route.type is RouteType.UNICAST else ""
+            mark = mark if self.device_sysctl("src_valid_mark", iif) else 0
+            back = self.policy.lookup(src, dst, out or "lo", "", mark)
+        return back is not None and back.type is RouteType.UNICAST and (mode != 1 or back.uses(iif))
 
     def path_hash(self, packet: Packet) -> int:
         """The path_hash of a packet: of its addresses, with ports if the policy is 1 (layer 4)."""
@@ -300,9 +345,9 @@ class NetNs:
             cached = self._last_route = _CachedRoute(dst, self.kernel.generation, route, source)
         return cached
 
-    def route_rejection(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
-        route = self.route_output(dst)
+        route = self.route_output(dst, src=src)
         if route is None:
             return DropReason.NO_ROUTE
         rejection = REJECTING_ROUTES.get(route.type)
@@ -326,9 +371,10 @@ class NetNs:
         found = self.addressing.of(dev.name)
         return found[0].ip if found else None
 
-    def route_mtu(self, dst: int) -> int:
+    def route_mtu(self, dst: int, src: int = 0) -> int:
         """The MTU of the route to ``dst``, in bytes; 576 without a route."""
-        route = self._cached_route(dst).route
+        policy = self.policy
+        route = self._cached_route(dst).route if policy is None else self.route_output(dst, src=src)
         if route is None or not route.dev:
             return 576
         if route.type is RouteType.LOCAL:
@@ -356,9 +402,11 @@ class NetNs:
         route = self.local.lookup(ip)
         return kind if route is None or route.dev == dev else AddressType.UNICAST
 
-    def reverse_path_ok(self, src: int, dev: str, *, loose: bool, accept_local: bool) -> bool:
+    def reverse_path_ok(
+        self, src: int, dev: str, *, loose: bool, accept_local: bool, dst: int = 0, mark: int = 0
+    ) -> bool:
         """rpfilter_lookup_reverse."""
-        route = self.local.lookup(src) or self.main.match(src)
+        route = self.route_input(src, dst, "lo", mark)
         if route is None:
             return False
         if route.type is RouteType.LOCAL:
@@ -414,6 +462,7 @@ class NetNs:
             text += f" via {format_ip(route.gateway)}"
         if route.dev:
             text += f" dev {route.dev}"
+        text += "" if route.table in ("main", "local") else f" table {route.table}"
         text += " onlink" if route.onlink else ""
         note = self.route_notes.get(route.dst)
         return f"{text}  # {note}" if note else text

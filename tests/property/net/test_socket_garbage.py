@@ -27,10 +27,10 @@ class Namespace:
     def source_address(self, dst: int) -> int:
         return US
 
-    def route_rejection(self, dst: int) -> None:
+    def route_rejection(self, dst: int, src: int = 0) -> None:
         return None
 
-    def route_mtu(self, dst: int) -> int:
+    def route_mtu(self, dst: int, src: int = 0) -> int:
         return 1450
 
     def is_local(self, ip: int) -> bool:

@@ -35,7 +35,9 @@ class RememberingKernel:
     def address_type_on(self, ip: int, dev: str) -> AddressType:
         return AddressType.UNICAST
 
-    def reverse_path_ok(self, src: int, dev: str, *, loose: bool, accept_local: bool) -> bool:
+    def reverse_path_ok(
+        self, src: int, dev: str, *, loose: bool, accept_local: bool, dst: int = 0, mark: int = 0
+    ) -> bool:
         return True
 
     def primary_address(self, dev: str, dst: int) -> int | None:

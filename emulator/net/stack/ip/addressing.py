@@ -241,7 +241,9 @@ class Addressing:
             for route in fib.remove_where(lambda route: route.dev == old):
                 fib.insert(replace(route, dev=new))
             for route in [route for route in fib if route.nexthops]:
-                hops = tuple(replace(hop, dev=new) if hop.dev == old else hop for hop in route.nexthops)
+                hops = tuple(
+                    replace(hop, dev=new) if hop.dev == old else hop for hop in route.nexthops
+                )
                 fib.exchange(route, replace(route, nexthops=hops))
 
     # -- routes ----------------------------------------------------------------------------------

@@ -176,9 +176,11 @@ class ArpLayer:
             return True
         if not (is_local or self._is_proxied(dev, sender, target)):
             return False
-        if not self._is_valid_source(dev, sender):
+        if not self._is_valid_source(dev, sender, target):
             return False
-        if is_local and (self._is_ignored(dev, sender, target) or self._is_filtered(dev, sender)):
+        if is_local and (
+            self._is_ignored(dev, sender, target) or self._is_filtered(dev, sender, target)
+        ):
             return True
         ns.neigh.update(dev, sender, request.sender_mac, create=True, override=True)
         delay = 0 if is_local or is_unicast else ns.neigh_sysctl("proxy_delay", dev.name)
@@ -190,13 +192,15 @@ class ArpLayer:
 
     # -- settings --------------------------------------------------------------------------------
 
-    def _is_valid_source(self, dev: Device, sender: int) -> bool:
+    def _is_valid_source(self, dev: Device, sender: int, target: int) -> bool:
         """Apply accept_local and rp_filter to the sender of a request (fib_validate_source)."""
         ns = self._ns
         if ns.address_type(sender) is not AddressType.UNICAST:
             return ns.is_local(sender) and bool(ns.device_sysctl("accept_local", dev.name))
         mode = ns.device_sysctl("rp_filter", dev.name)
-        return not mode or ns.reverse_path_ok(sender, dev.name, loose=mode != 1, accept_local=False)
+        return not mode or ns.reverse_path_ok(
+            sender, dev.name, loose=mode != 1, accept_local=False, dst=target
+        )
 
     def _is_ignored(self, dev: Device, sender: int, target: int) -> bool:
         """Apply arp_ignore to a request for a local address."""
@@ -210,11 +214,11 @@ class ArpLayer:
             return all(each.ip != target or each.scope == "host" for each in ns.addressing.dump())
         return mode == 8
 
-    def _is_filtered(self, dev: Device, sender: int) -> bool:
+    def _is_filtered(self, dev: Device, sender: int, target: int) -> bool:
         """Apply arp_filter: only the device that has the route to the sender replies."""
         if not self._ns.device_sysctl("arp_filter", dev.name):
             return False
-        route = self._ns.route_output(sender)
+        route = self._ns.route_output(sender, src=target)
         return route is None or route.dev != dev.name
 
     def _accepts(self, dev: Device, sender: int) -> bool:

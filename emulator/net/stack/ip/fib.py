@@ -33,7 +33,12 @@ class RouteType(enum.StrEnum):
     THROW = "throw"
 
 
-DEVICELESS: Final = (RouteType.BLACKHOLE, RouteType.UNREACHABLE, RouteType.PROHIBIT, RouteType.THROW)
+DEVICELESS: Final = (
+    RouteType.BLACKHOLE,
+    RouteType.UNREACHABLE,
+    RouteType.PROHIBIT,
+    RouteType.THROW,
+)
 # Next hops of one route; the kernel's limit is the size of a netlink message.
 MAX_NEXTHOPS: Final = 256
 # Names of RTPROT_* as iproute2's /etc/iproute2/rt_protos has them; others are shown as numbers.

@@ -48,7 +48,7 @@ class Ipv4Path(IpPath):
             return _martian("destination", dst, dev)
         if _MULTICAST_FIRST <= dst <= _MULTICAST_LAST:
             if self._is_member(dst):
-                return self._validate_source(dev, src) or self._deliver(dev, packet)
+                return self._validate_source(dev, packet, None) or self._deliver(dev, packet)
             detail = f"multicast group {format_ip(dst)} has no local members"
             return Drop(DropReason.NOT_FOR_US, detail)
         return self._route_unicast(dev, packet)

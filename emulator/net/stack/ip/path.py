@@ -142,9 +142,12 @@ class IpPath(ABC):
     def _route_unicast(self, dev: Device, packet: Packet) -> Drop | None:
         """Deliver or forward a received packet, as the routing tables decide."""
         ns = self._ns
-        src, dst = packet.src, packet.dst
-        route = ns.local.lookup(dst) or ns.main.match(dst)
-        drop = self._validate_source(dev, src)
+        dst = packet.dst
+        if ns.policy is None:
+            route = ns.local.lookup(dst) or ns.main.match(dst)
+        else:
+            route = self._route_by_rules(packet, dev.name)
+        drop = self._validate_source(dev, packet, route)
         if drop is not None:
             return drop
         if route is not None and route.type in (RouteType.LOCAL, RouteType.BROADCAST):
@@ -161,22 +164,26 @@ class IpPath(ABC):
             route = route.path(ns.path_hash(packet))
         return self._forward(dev, packet, route)
 
-    def _validate_source(self, dev: Device, src: int) -> Drop | None:
+    def _route_by_rules(self, packet: Packet, iif: str) -> Route | None:
+        ns = self._ns
+        route, rule = ns.routing_policy().decide(packet.dst, packet.src, iif, "", packet.mark)
+        if packet.trace is not None and rule is not None:
+            packet.trace.step(ns.name, "route", f"rule {rule.pref}: {rule.text()}", packet)
+        return route
+
+    def _validate_source(self, dev: Device, packet: Packet, route: Route | None) -> Drop | None:
         """Reject local source addresses, and apply reverse path filtering (fib_validate_source)."""
         ns = self._ns
+        src = packet.src
         back = ns.local.lookup(src)
         if back is not None and back.type is not RouteType.UNICAST:
             if ns.device_sysctl("accept_local", dev.name):
                 return None
             detail = f"martian source {format_ip(src)} from dev {dev.name}: it is a local address"
             return Drop(DropReason.MARTIAN, detail)
-        mode = ns.device_sysctl("rp_filter", dev.name)
-        if mode:
-            back = ns.main.match(src)
-            if back is None or (mode == 1 and not back.uses(dev.name)):
-                ns.sockets.mib["TcpExtIPReversePathFilter"] += 1
-                detail = f"reverse path of {format_ip(src)} is not dev {dev.name}"
-                return Drop(DropReason.MARTIAN, detail)
+        if not ns.passes_rp_filter(src, packet.dst, dev.name, route, packet.mark):
+            detail = f"reverse path of {format_ip(src)} is not dev {dev.name}"
+            return Drop(DropReason.MARTIAN, detail)
         return None
 
     # -- local delivery --------------------------------------------------------------------------
@@ -360,7 +367,7 @@ class IpPath(ABC):
         if drop is not None:
             return self._fail(packet, drop, send_icmp=True)
         if (packet.src, packet.dst, packet.mark) != before:
-            # ip_route_me_harder: destination NAT may change the route.
+            # ip_route_me_harder: destination NAT or a mark may change the route.
             route = self._route_output(packet)
             drop = self._rejection(packet, route)
             if drop is not None:
@@ -381,6 +388,9 @@ class IpPath(ABC):
 
     def _route_output(self, packet: Packet) -> Route | None:
         ns = self._ns
+        if ns.policy is not None:
+            route = self._route_by_rules(packet, "lo")
+            return route.path(ns.path_hash(packet)) if route is not None else None
         return ns.route_output(packet.dst, flow_hash=ns.path_hash(packet))
 
     def _out_device(self, route: Route) -> Device:

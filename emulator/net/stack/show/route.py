@@ -31,7 +31,12 @@ def render_ip_route(
 
     ``hidden`` has the keywords of fields that the caller has filtered by.
     """
-    omitted = {*hidden, "dev" if dev else "", "proto" if proto else "", "" if show_table else "table"}
+    omitted = {
+        *hidden,
+        "dev" if dev else "",
+        "proto" if proto else "",
+        "" if show_table else "table",
+    }
     lines = [
         _line(route, style, omitted, details)
         for route in routes
@@ -108,12 +113,10 @@ def lookup_route(ns: NetNs, dst: int, src: int | None, iif: str, oif: str, mark:
     """The route that ``ip route get`` finds; raises UsageError with the kernel's error."""
     if iif:
         route = ns.route_input(dst, src or 0, iif, mark)
-        if not src or ns.is_local(src):
-            if not (src and ns.device_sysctl("accept_local", iif)):
-                raise UsageError("RTNETLINK answers: Invalid argument")
-        elif route is not None and route.type not in _ROUTE_ERRORS:
-            if not ns.passes_rp_filter(src, dst, iif, route, mark):
-                raise UsageError("RTNETLINK answers: Invalid cross-device link")
+        is_martian = not src or (ns.is_local(src) and not ns.device_sysctl("accept_local", iif))
+        is_routed = route is not None and route.type not in _ROUTE_ERRORS
+        if is_martian or (is_routed and not ns.passes_rp_filter(src or 0, dst, iif, route, mark)):
+            raise UsageError("RTNETLINK answers: Invalid argument")
         is_delivered = route is not None and route.type in (RouteType.LOCAL, RouteType.BROADCAST)
         if not is_delivered and not ns.forwards(iif):
             raise UsageError("RTNETLINK answers: No route to host")

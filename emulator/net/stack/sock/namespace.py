@@ -17,10 +17,10 @@ class SocketNamespace(Protocol):
     def source_address(self, dst: int) -> int | None:
         """The source address of a packet to ``dst``; None if there is no route."""
 
-    def route_rejection(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
         """Why packets to ``dst`` cannot be sent from here; None if they can."""
 
-    def route_mtu(self, dst: int) -> int:
+    def route_mtu(self, dst: int, src: int = 0) -> int:
         """The MTU of the route to ``dst``, in bytes."""
 
     def is_local(self, ip: int) -> bool:

@@ -138,7 +138,7 @@ class PingSockets:
             raise unreachable_error(self._ns, dst)
         message = icmpv4.echo_request(sock.ident, seq & 0xFFFF, data).emit()
         total = ipv4.HEADER_LEN + len(message)
-        mtu = self._ns.route_mtu(dst)
+        mtu = self._ns.route_mtu(dst, source)
         fits = total <= mtu
         if not fits and not split:
             raise PacketTooLongError(mtu)

@@ -135,8 +135,10 @@ class SocketTable(LocalDelivery):
         if local.ip and not self._ns.is_local(local.ip):
             raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
         source = local.ip or self._ns.source_address(remote.ip)
-        if source is None or (local.ip and self._ns.route_rejection(remote.ip) is not None):
-            raise unreachable_error(self._ns, remote.ip)
+        if source is None or (
+            local.ip and self._ns.route_rejection(remote.ip, local.ip) is not None
+        ):
+            raise unreachable_error(self._ns, remote.ip, local.ip)
         if len(self._connections) >= MAX_CONNECTIONS:
             raise OSError(errno.ENOBUFS, "No buffer space available")
         port = local.port
@@ -192,7 +194,7 @@ class SocketTable(LocalDelivery):
 
     def _new_connection(self, key: Key, iss: int | None = None) -> TcpConnection:
         local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
-        mss = max(MIN_MSS, min(self._ns.route_mtu(remote.ip), MAX_PACKET) - 40)
+        mss = max(MIN_MSS, min(self._ns.route_mtu(remote.ip, local.ip), MAX_PACKET) - 40)
         connection = TcpConnection(
             local,
             remote,

@@ -269,7 +269,7 @@ class UdpSockets:
         datagram = udp.build(src, remote.ip, local.port, remote.port, data)
         total = ipv4.HEADER_LEN + len(datagram)
         # DF as with IP_PMTUDISC_WANT: set where the datagram fits, else it is fragmented here.
-        frag = ipv4.DF if total <= self._ns.route_mtu(remote.ip) else 0
+        frag = ipv4.DF if total <= self._ns.route_mtu(remote.ip, src) else 0
         self._ident = (self._ident + 1) & 0xFFFF
         packet = ipv4.build(
             src, remote.ip, udp.PROTO, datagram, ttl=ttl, ident=self._ident, frag=frag
@@ -284,6 +284,6 @@ def raise_drop(drop: Drop | None) -> None:
         raise OSError(*_SEND_ERRORS[drop.reason])
 
 
-def unreachable_error(ns: SocketNamespace, dst: int) -> OSError:
+def unreachable_error(ns: SocketNamespace, dst: int, src: int = 0) -> OSError:
     """The OSError of connect(2) for an address without a usable route."""
-    return OSError(*_SEND_ERRORS[ns.route_rejection(dst) or DropReason.NO_ROUTE])
+    return OSError(*_SEND_ERRORS[ns.route_rejection(dst, src) or DropReason.NO_ROUTE])

@@ -108,10 +108,10 @@ class Host:
     def source_address(self, dst: int) -> int | None:
         return dst if dst >> 24 == 127 else self.ip if dst >> 24 == 10 else None
 
-    def route_rejection(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
         return None if self.source_address(dst) else DropReason.NO_ROUTE
 
-    def route_mtu(self, dst: int) -> int:
+    def route_mtu(self, dst: int, src: int = 0) -> int:
         return 65536 if dst >> 24 == 127 else self.mtu
 
     def is_local(self, ip: int) -> bool:

@@ -39,10 +39,10 @@ class Namespace:
     def source_address(self, dst: int) -> int | None:
         return US if dst >> 24 == 10 else None
 
-    def route_rejection(self, dst: int) -> DropReason | None:
+    def route_rejection(self, dst: int, src: int = 0) -> DropReason | None:
         return None if self.source_address(dst) else DropReason.NO_ROUTE
 
-    def route_mtu(self, dst: int) -> int:
+    def route_mtu(self, dst: int, src: int = 0) -> int:
         return self.mtu
 
     def is_local(self, ip: int) -> bool:

@@ -196,7 +196,7 @@ async def test_links_and_addresses_of_today(tmp_path: Path) -> None:
         ("ip addr show dev nope", 1, 'Device "nope" does not exist.\n'),
         ("ip link del foo", 1, 'Cannot find device "foo"\n'),
         ("ip route del 9.9.9.0/24", 2, "RTNETLINK answers: No such process\n"),
-        ("ip route add 10.9.9.0/24 via 1.2.3.4 dev eth0 table nope", 2, None),
+        ("ip route add 10.9.9.0/24 via 1.2.3.4 dev eth0 table nope", 255, None),
         ("ip route get 1.2.3", 1, 'Error: any valid prefix is expected rather than "1.2.3".\n'),
         ("ip -bogus", 255, 'Option "-bogus" is unknown, try "ip -help".\n'),
         ("ping", 1, "ping: usage error: Destination address required\n"),

@@ -195,7 +195,14 @@ class RpfilterMatch(Match):
             if in_dev == "lo" or (src >> 24 == 0 and (dst == 0xFFFFFFFF or dst >> 8 == 0xE00000)):
                 return not inverted
             return (
-                view.reverse_path_ok(src, in_dev, loose=loose, accept_local=accept_local)
+                view.reverse_path_ok(
+                    src,
+                    in_dev,
+                    loose=loose,
+                    accept_local=accept_local,
+                    dst=dst,
+                    mark=packet.mark if self.valid_mark else 0,
+                )
                 is not inverted
             )
 

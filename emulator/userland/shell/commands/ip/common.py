@@ -124,7 +124,9 @@ def parse_table(text: str, reason: str) -> str:
 
 def parse_scope(text: str) -> str:
     """Return the name of a scope."""
-    name = {"0": "global", "universe": "global", "200": "site", "253": "link", "254": "host"}.get(text, text)
+    name = {"0": "global", "universe": "global", "200": "site", "253": "link", "254": "host"}.get(
+        text, text
+    )
     if name not in ("global", "site", "link", "host"):
         raise wrong(text, 'invalid "scope"')
     return name

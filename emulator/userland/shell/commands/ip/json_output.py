@@ -8,7 +8,12 @@ from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.net.stack.ip.rules import FULL_MASK, c_hex
 from podwire.emulator.net.stack.show.link import flags_of
-from podwire.emulator.net.stack.show.route import cache_flags, destination_text, route_fields, route_get_fields
+from podwire.emulator.net.stack.show.route import (
+    cache_flags,
+    destination_text,
+    route_fields,
+    route_get_fields,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -110,8 +115,18 @@ def link(each: LinkInfo, *, mode: bool, statistics: bool, hardware: bool = True)
         item["link_netnsid"] = each.link_netnsid
     if statistics:
         # No emulated device has errors of the physical layer.
-        rx = {"bytes": each.rx_bytes, "packets": each.rx_packets, "errors": 0, "dropped": each.rx_dropped}
-        tx = {"bytes": each.tx_bytes, "packets": each.tx_packets, "errors": 0, "dropped": each.tx_dropped}
+        rx = {
+            "bytes": each.rx_bytes,
+            "packets": each.rx_packets,
+            "errors": 0,
+            "dropped": each.rx_dropped,
+        }
+        tx = {
+            "bytes": each.tx_bytes,
+            "packets": each.tx_packets,
+            "errors": 0,
+            "dropped": each.tx_dropped,
+        }
         item["stats64"] = {"rx": rx, "tx": tx}
     return item
 

@@ -7,26 +7,47 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.stack.ip.fib import PROTOCOLS, NextHop, Route, RouteType, protocol_name
 from podwire.emulator.net.stack.show.route import lookup_route, render_ip_route, render_route_get
 from podwire.emulator.userland.shell.commands.ip import busybox, json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
-    TABLE_IDS, CommandError, Request, check_device, garbage, is_verb, next_word, not_emulated,
-    parse_address, parse_network, parse_number, parse_prefix, parse_scope, parse_table, print_json,
-    print_records, style_of, unknown_verb, wrong,
+    TABLE_IDS,
+    CommandError,
+    Request,
+    check_device,
+    garbage,
+    is_verb,
+    next_word,
+    not_emulated,
+    parse_address,
+    parse_network,
+    parse_number,
+    parse_prefix,
+    parse_scope,
+    parse_table,
+    print_json,
+    print_records,
+    style_of,
+    unknown_verb,
+    wrong,
 )
 from podwire.emulator.userland.shell.context import whole_number
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.netns import NetNs
 
 _TYPES: Final = tuple(each.value for each in RouteType)
 _SYNONYMS: Final = {
-    "oif": "dev", "protocol": "proto", "priority": "metric", "preference": "metric",
-    "fwmark": "mark", "cached": "cache", "cloned": "cache",
+    "oif": "dev",
+    "protocol": "proto",
+    "priority": "metric",
+    "preference": "metric",
+    "fwmark": "mark",
+    "cached": "cache",
+    "cloned": "cache",
 }
 _NOT_EMULATED: Final = (
     *("tos", "dsfield", "realm", "realms", "vrf", "nhid", "encap", "expires", "pref", "from"),
@@ -39,7 +60,9 @@ _NOT_EMULATED: Final = (
 def route(request: Request) -> None:
     """show, flush, get, add, replace, append, prepend, change, delete."""
     verb = request.verb
-    mode = next((m for m in ("add", "change", "replace", "prepend", "append") if is_verb(verb, m)), "")
+    mode = next(
+        (m for m in ("add", "change", "replace", "prepend", "append") if is_verb(verb, m)), ""
+    )
     if mode:
         request.ns.route_change(_parse_route(request.words), mode=mode)
     elif is_verb(verb, "show", "list", "lst"):
@@ -89,7 +112,18 @@ def _parse_selector(request: Request) -> _Selector:
                 selector.table = "all" if value == "0" else value
             else:
                 selector.table = parse_table(value, "table id value is invalid")
-        elif word in ("dev", "proto", "scope", "type", "via", "src", "metric", "root", "match", "exact"):
+        elif word in (
+            "dev",
+            "proto",
+            "scope",
+            "type",
+            "via",
+            "src",
+            "metric",
+            "root",
+            "match",
+            "exact",
+        ):
             value = next_word(words, word)
             if value != "all" or word not in ("proto", "scope"):
                 selector.tests[word] = _test(request.ns, word, value)
@@ -103,7 +137,7 @@ def _parse_selector(request: Request) -> _Selector:
 def _test(ns: NetNs, keyword: str, value: str) -> Callable[[Route], bool]:
     if keyword == "dev":
         check_device(ns, value)
-        return lambda each: each.uses(value)
+        return lambda each: each.dev == value
     if keyword == "proto":
         protocol = _protocol(value)
         return lambda each: each.protocol == protocol
@@ -141,7 +175,9 @@ def _show(request: Request) -> None:
         request.ctx.out(busybox.render_routes(routes, show_table=selector.table == "all"))
     else:
         style = style_of(request.ctx)
-        text = render_ip_route(routes, style=style, show_table=True, hidden=hidden, details=options.details)
+        text = render_ip_route(
+            routes, style=style, show_table=True, hidden=hidden, details=options.details
+        )
         print_records(request, text)
 
 
@@ -155,7 +191,7 @@ def _show_cache(request: Request, selector: _Selector) -> None:
 
 def _flush(request: Request) -> None:
     if not request.words:
-        raise CommandError('"ip route flush" requires arguments.')
+        raise CommandError('"ip route flush" requires arguments.', 1)
     selector, ns = _parse_selector(request), request.ns
     if selector.table == "cache":
         if selector.tests:
@@ -222,7 +258,9 @@ def _parse_route(words: Sequence[str]) -> Route:
                 fields["onlink"] = True
             case "via":
                 value = next_word(rest, word)
-                fields["gateway"] = parse_address(next_word(rest, word) if value == "inet" else value)
+                fields["gateway"] = parse_address(
+                    next_word(rest, word) if value == "inet" else value
+                )
             case "src":
                 fields["src"] = parse_address(next_word(rest, word))
             case "dev":

@@ -9,8 +9,17 @@ from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.ip.rules import DEFAULT_RULES, FULL_MASK, Rule
 from podwire.emulator.userland.shell.commands.ip import json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
-    CommandError, Request, is_verb, next_word, not_emulated, parse_prefix, parse_table, parse_u32,
-    print_json, unknown_verb, wrong,
+    CommandError,
+    Request,
+    is_verb,
+    next_word,
+    not_emulated,
+    parse_prefix,
+    parse_table,
+    parse_u32,
+    print_json,
+    unknown_verb,
+    wrong,
 )
 
 _NOT_EMULATED: Final = (
@@ -47,7 +56,11 @@ def rule(request: Request) -> None:
             if each.pref:
                 ns.routing_policy().delete(each)
     else:
-        _show(request, [] if request.options.family == "inet6" else selected, {each.pref for each in rules})
+        _show(
+            request,
+            [] if request.options.family == "inet6" else selected,
+            {each.pref for each in rules},
+        )
 
 
 def _show(request: Request, rules: list[Rule], prefs: set[int]) -> None:
@@ -78,7 +91,9 @@ def _parse(words: list[str]) -> dict[str, Any]:
             case "fwmark":
                 mark, slash, mask = next_word(words, word).partition("/")
                 given["mark"] = _number(mark, "fwmark")
-                given["mask"] = _number(mask, "fwmask") if slash else FULL_MASK * bool(given["mark"])
+                given["mask"] = (
+                    _number(mask, "fwmask") if slash else FULL_MASK * bool(given["mark"])
+                )
             case "iif" | "dev" | "oif":
                 given["oif" if word == "oif" else "iif"] = next_word(words, word)
             case "lookup" | "table":
