@@ -28,7 +28,7 @@ MAX_DATAGRAMS: Final = 256
 MAX_WAITING: Final = 128
 # How long a UDP scan waits for an ICMP error without -w.
 _SCAN_S: Final = 3.0
-# There is only IPv4 (-4), and the end of the input always shuts down the sending side (-N).
+# There is only IPv4 (-4), and -N is implied, except for a listener whose input is empty.
 _SYNTAX: Final = Syntax(
     "4 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= u|udp v|verbose w|wait= z",
     missing="6 b C c D e F f h I i M m O o P r S T t U V W X x Z exec sh-exec ssl send-only",
@@ -144,7 +144,8 @@ async def _converse(
 ) -> int:
     if not options.program:
         stdin = replace(ctx, stdin=None) if "d" in options.flags else ctx
-        await relay(stdin, reader, writer, options.wait_s, options.quit_s)
+        stays_open = ctx.style != "busybox" and "l" in options.flags and "N" not in options.flags
+        await relay(stdin, reader, writer, options.wait_s, options.quit_s, stays_open=stays_open)
         return 0
     try:
         return await run_command(ctx.redirected(stdin=reader, stdout=writer), options.program)
@@ -325,17 +326,22 @@ async def relay(
     writer: asyncio.StreamWriter,
     wait_s: float | None,
     quit_s: float | None = None,
+    *,
+    stays_open: bool = False,
 ) -> None:
     """Pass on data in both directions, until the peer closes or is silent for ``wait_s``.
 
-    ``quit_s`` limits the time after the end of the input.
+    ``quit_s`` limits the time after the end of the input.  With ``stays_open``, an empty input,
+    such as that of a background job, does not shut down the sending side.
     """
 
     async def send() -> None:
+        shuts_down = not stays_open
         while data := await _read(ctx):
             writer.write(data)
+            shuts_down = True
             await writer.drain()
-        if ctx.stdin is not None and writer.can_write_eof():
+        if shuts_down and ctx.stdin is not None and writer.can_write_eof():
             writer.write_eof()
         await _quit_after(quit_s)
 
