@@ -34,6 +34,7 @@ LEFT_OUT: Final = ("__init__.py", "command.py", "render.py", "errors.py")
 # All that they import; mypy need not read the rest.
 READ: Final = (
     "base/errors.py",
+    "base/owner.py",
     "net/addr.py",
     "net/faults.py",
     "net/wire/*.py",
