@@ -182,6 +182,7 @@ class IpPath(ABC):
             detail = f"martian source {format_ip(src)} from dev {dev.name}: it is a local address"
             return Drop(DropReason.MARTIAN, detail)
         if not ns.passes_rp_filter(src, packet.dst, dev.name, route, packet.mark):
+            ns.sockets.mib["TcpExtIPReversePathFilter"] += 1
             detail = f"reverse path of {format_ip(src)} is not dev {dev.name}"
             return Drop(DropReason.MARTIAN, detail)
         return None

@@ -711,7 +711,7 @@ class TcpConnection:
         return TcpInfo(
             self.state,
             self.rcv.queued,
-            len(snd.buffer),
+            len(snd.buffer) + (self.state is State.SYN_SENT),  # Linux counts the SYN
             self.local,
             self.remote,
             snd.cc.cwnd // snd.mss,
