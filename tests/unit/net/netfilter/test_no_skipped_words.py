@@ -65,3 +65,10 @@ def test_iptables_zeroes_the_counters_that_it_lists() -> None:
     run(netfilter, "iptables -A INPUT -c 77 88 -j ACCEPT")
     assert " 77 " in run(netfilter, "iptables -nvL INPUT -Z").stdout
     assert " 77 " not in run(netfilter, "iptables -nvL INPUT").stdout
+
+
+def test_iptables_prints_the_rule_with_verbose() -> None:
+    line = "iptables -v -A INPUT -p tcp ! -s 10.0.0.0/8 -i eth0 --dport 80 -j DROP"
+    assert run(prepared(), line).stdout == (
+        "DROP  tcp opt -- in eth0 out * !10.0.0.0/8  -> 0.0.0.0/0   tcp dpt:80\n"
+    )

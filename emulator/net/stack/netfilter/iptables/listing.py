@@ -29,6 +29,8 @@ _COLUMNS_VERBOSE: Final = (
     "target     prot opt in     out     source               destination         "
 )
 
+_FRAGMENTS: Final = {0: "--", 1: "-f", -1: "!f"}
+
 # Debian's /etc/networks.
 _NETWORKS: Final = {"127.0.0.0": "loopback", "169.254.0.0": "link-local"}
 
@@ -87,7 +89,7 @@ def render_rule(
         parts.append(_count(rule.counter.packets, exact) + _count(rule.counter.bytes, exact))
     sign = "!" if spec.proto_inverted else " "
     protocol = _protocol(spec, numeric, style)
-    option = {0: "--", 1: "-f", -1: "!f"}[spec.fragment]
+    option = _FRAGMENTS[spec.fragment]
     parts.append(f"{spec.jump:<9} {sign}{protocol:<4} {option} ")
     if verbose:
         in_dev = _device(spec.in_dev, spec.in_inverted, numeric)
@@ -96,8 +98,25 @@ def render_rule(
     for test in (spec.src, spec.dst):
         sign = "!" if test is not None and test.inverted else " "
         parts.append(f"{sign}{_address(test, numeric):<19} ")
-    if spec.goto:
-        parts.append("[goto] ")
+    return "".join(parts) + _details(spec, numeric)
+
+
+def render_given_rule(spec: RuleSpec) -> str:
+    """Return what -v prints of the rule in a command such as -A."""
+    protocol = f"{'!' if spec.proto_inverted else ' '}{_protocol(spec, False, MODERN)}"
+    in_dev = _device(spec.in_dev, spec.in_inverted, True)
+    out_dev = _device(spec.out_dev, spec.out_inverted, True)
+    src, dst = (
+        f"{'!' if test is not None and test.inverted else ' '}{_address(test, True)}"
+        for test in (spec.src, spec.dst)
+    )
+    head = f"{spec.jump} {protocol} opt {_FRAGMENTS[spec.fragment]} in {in_dev} out {out_dev}"
+    return f"{head} {src}  ->{dst}  {_details(spec, True)}"
+
+
+def _details(spec: RuleSpec, numeric: bool) -> str:
+    """Return the end of a rule's line: its matches and the options of its target."""
+    parts = ["[goto] "] if spec.goto else []
     for match in spec.matches:
         text = match.listing(numeric)
         if text:

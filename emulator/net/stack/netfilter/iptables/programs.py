@@ -20,6 +20,7 @@ from podwire.emulator.net.stack.netfilter.iptables.command import (
 from podwire.emulator.net.stack.netfilter.iptables.listing import (
     MODERN,
     Style,
+    render_given_rule,
     render_list,
     render_rules,
     render_save,
@@ -126,7 +127,7 @@ def _run(netfilter: Netfilter, command: Command, style: Style) -> str:
         edit = TableEdit(netfilter.table(command.table), netfilter.sets)
         for spec in command.specs:
             edit.check(chain, spec)
-        return ""
+        return _verbose_text(command, edit) if command.verbose else ""
     edit = TableEdit(netfilter.table(command.table), netfilter.sets)
     apply_command(edit, command)
     edit.commit(_OPERATIONS.get(letter, "RULE_APPEND"), netfilter.rules_changed)
@@ -137,7 +138,7 @@ def _verbose_text(command: Command, edit: TableEdit) -> str:
     """What -v adds to commands that change chains."""
     verb = {"F": "Flushing", "Z": "Zeroing", "X": "Deleting"}.get(command.letter)
     if verb is None:
-        return ""
+        return "".join(map(render_given_rule, command.specs))
     names = [command.chain] if command.chain else [c.name for c in edit.table.ordered()]
     return "".join(f"{verb} chain `{name}'\n" for name in names)
 
