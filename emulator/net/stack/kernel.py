@@ -104,6 +104,7 @@ class Kernel:
             sysctl=ns.sysctl,
             root_sysctl=self._namespaces.get(ROOT, ns).sysctl,
             log=self.log,
+            find_owner=lambda key: ns.sockets.owner_of(*key),
         )
 
     def new_sockets(self, ns: NetNs) -> SocketTable:

@@ -194,6 +194,10 @@ COMMANDS = r"""
 -t mangle -A FORWARD -p tcp -j TCPMSS --set-mss 70000
 -t mangle -A FORWARD -p tcp -j TCPMSS
 -t raw -A PREROUTING -p icmp -j TRACE
+-A OUTPUT -m owner ! --gid-owner 5-7 --uid-owner root ! --socket-exists
+-A OUTPUT -m owner --uid-owner x
+-A OUTPUT -m owner
+-A INPUT -m owner --uid-owner 1337
 -t mangle -A PREROUTING ! -f -p tcp -m tcp -m comment --comment a -m tcp --dport 5 -j RETURN
 -t nat -A PREROUTING -p tcp -j DNAT --to 1.2.3.4-1.2.3.9:80-90 --random --persistent
 -t nat -A PREROUTING -p tcp -j DNAT --to :80

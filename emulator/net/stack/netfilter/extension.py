@@ -71,6 +71,9 @@ class RuleEnvironment(Protocol):
     sets: IpSets
     notes: dict[str, str]
 
+    def owner_of(self, packet: Packet) -> tuple[int, int] | None:
+        """Return the user and group of the socket that sent a packet; None without a socket."""
+
     def log_packet(
         self, prefix: str, packet: Packet, in_dev: str, out_dev: str, level: int, flags: int
     ) -> None:

@@ -25,9 +25,11 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     UNTRACKED,
     Connection,
     CtState,
+    Tuple,
     ct_state,
     is_icmp_error,
     is_plain,
+    tuple_of,
 )
 from podwire.emulator.net.stack.netfilter.conntrack.nat import Nat, describe_nat
 from podwire.emulator.net.stack.netfilter.conntrack.settings import LOG_ALL_NETNS
@@ -93,10 +95,12 @@ class Netfilter(PacketFilter):
         sysctl: Mapping[str, int] = _DEFAULTS,
         root_sysctl: Mapping[str, int] = _DEFAULTS,
         log: KernelLog | None = None,
+        find_owner: Callable[[Tuple], tuple[int, int] | None] = lambda _: None,
     ) -> None:
         """``clock`` gives seconds; ``netns`` names the namespace in traces.
 
         ``sysctl`` and ``root_sysctl`` are the changed settings of this and of the root namespace.
+        ``find_owner`` returns the user and group of the socket that sends packets of a tuple.
         """
         self.view = view
         self.clock = clock
@@ -105,6 +109,7 @@ class Netfilter(PacketFilter):
         self.log = log or KernelLog(clock)
         self._is_root = sysctl is root_sysctl
         self._root_sysctl = root_sysctl
+        self._find_owner = find_owner
         # The tables as they are; ``tables`` has what waits, too.
         self.made_tables: dict[str, Table] = {}
         self._waiting: Callable[[], None] | None = None
@@ -242,6 +247,16 @@ class Netfilter(PacketFilter):
             packet.trace.step(self.netns, "nat", detail, packet)
         return drop
 
+    def owner_of(self, packet: Packet) -> tuple[int, int] | None:
+        """Return the user and group of the socket that sent a packet; None without a socket."""
+        key, connection = tuple_of(packet), packet.ct
+        if key is None or packet.in_dev:
+            return None
+        if connection is not None and connection is not UNTRACKED:
+            # The socket knows the addresses before NAT.
+            key = connection.reply if packet.ct_reply else connection.original
+        return self._find_owner(key)
+
     def log_packet(
         self, prefix: str, packet: Packet, in_dev: str, out_dev: str, level: int, flags: int
     ) -> None:
@@ -253,9 +268,9 @@ class Netfilter(PacketFilter):
 
         if packet.flow is not None:
             packet.flow.cacheable = False
-        self.log.write(
-            prefix + packet_log.describe_packet(packet, in_dev, out_dev, flags, None), level
-        )
+        owner = self.owner_of(packet) if flags & packet_log.UID else None
+        text = packet_log.describe_packet(packet, in_dev, out_dev, flags, owner)
+        self.log.write(prefix + text, level)
 
     # -- tables ----------------------------------------------------------------------------------
 

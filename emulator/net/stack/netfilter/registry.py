@@ -10,6 +10,7 @@ from podwire.emulator.net.stack.netfilter.matches.fields import (
     MarkMatch,
     PhysdevMatch,
 )
+from podwire.emulator.net.stack.netfilter.matches.owner import OwnerMatch
 from podwire.emulator.net.stack.netfilter.matches.rate import (
     LimitMatch,
     RecentMatch,
@@ -60,6 +61,7 @@ MATCHES: Final[dict[str, type[Match]]] = {
         LimitMatch,
         MarkMatch,
         MultiportMatch,
+        OwnerMatch,
         PhysdevMatch,
         RecentMatch,
         RpfilterMatch,

@@ -13,9 +13,10 @@ import heapq
 from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.owner import CURRENT_OWNER
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import IPV4
-from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
+from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import pick_port
@@ -507,6 +508,29 @@ class SocketTable(LocalDelivery):
                 connection.abort(errno.ECONNRESET)
 
     # -- snapshots -----------------------------------------------------------------------------
+
+    def owner_of(
+        self, proto: int, src: int, dst: int, sport: int, dport: int
+    ) -> tuple[int, int] | None:
+        """Return the user and group of the socket that is sending a packet; None without one.
+
+        For ICMP, ``dport`` is type << 8 | code.  A node's daemons run as root.
+        """
+        if proto == tcp.PROTO:
+            key = (src, sport, dst, dport)
+            connection = self._connections.get(key)
+            if connection is None or connection.state is State.TIME_WAIT:
+                return None
+            # Until it is accepted, a connection belongs to its listener.
+            listener = self._listener_of(key)
+            owner = connection.owner or (listener.owner if listener is not None else None)
+        elif proto == ICMP and dport >> 8 == icmpv4.ECHO_REQUEST:
+            owner = CURRENT_OWNER.get()
+        elif proto == UDP and (sock := self._udp.find(Endpoint(src, sport), Endpoint(dst, dport))):
+            owner = sock.owner or CURRENT_OWNER.get()
+        else:
+            return None
+        return (0, 0) if owner is None else (owner.uid, owner.gid)
 
     def counters(self) -> dict[str, int]:
         """Return ``mib`` and the counters of every segment and datagram."""

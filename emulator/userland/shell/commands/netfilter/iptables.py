@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.net.stack.netfilter.iptables.listing import LEGACY, MODERN
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.iptables.listing import Style
@@ -25,8 +26,18 @@ def print_result(ctx: ShellContext, result: CommandResult) -> int:
     return result.exit_code
 
 
+def check_owner_match(ctx: ShellContext, words: list[str]) -> None:
+    """Reject -m owner where real programs send packets: their users are unknown."""
+    if ctx.ns.delivery is not ctx.ns.sockets and any(
+        word.partition("=")[0] in ("--uid-owner", "--gid-owner", "--socket-exists")
+        for word in words
+    ):
+        raise not_emulated("-m owner in a namespace with real programs", 2)
+
+
 async def iptables(ctx: ShellContext, argv: list[str]) -> int:
     """Run one command on the tables of the network namespace."""
+    check_owner_match(ctx, argv)
     return print_result(ctx, run_iptables(ctx.ns.netfilter, argv[1:], style=style_of(ctx)))
 
 

@@ -5,7 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables_restore
-from podwire.emulator.userland.shell.commands.netfilter.iptables import print_result, style_of
+from podwire.emulator.userland.shell.commands.netfilter.iptables import (
+    check_owner_match,
+    print_result,
+    style_of,
+)
 from podwire.emulator.userland.shell.context import Command, ShellContext, os_error_text
 from podwire.emulator.userland.shell.input import read_input
 
@@ -31,6 +35,7 @@ async def iptables_restore(ctx: ShellContext, argv: list[str]) -> int:
     else:
         data = b"".join([part async for part in read_input(ctx, (), "iptables-restore")])
     text = data.decode("utf-8", "replace")
+    check_owner_match(ctx, text.split())
     return print_result(
         ctx, run_iptables_restore(ctx.ns.netfilter, words, text, style=style_of(ctx))
     )
