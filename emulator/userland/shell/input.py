@@ -1,16 +1,15 @@
-"""Reads the input of text tools, from files or standard input, and parses simple flags."""
+"""Reads the input of text tools, from files or standard input."""
 
 from __future__ import annotations
 
 import asyncio
-import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import os_error_text, whole_number
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator, Sequence
+    from collections.abc import AsyncIterator, Sequence
 
     from podwire.emulator.userland.shell.context import ShellContext
 
@@ -133,34 +132,3 @@ async def all_lines(ctx: ShellContext, names: Sequence[str], tool: str) -> list[
         if size > MAX_INPUT_BYTES:
             raise UsageError(f"the input has more than {MAX_INPUT_BYTES >> 20} MiB")
     return lines
-
-
-def split_options(argv: Sequence[str], with_value: str) -> Iterator[tuple[str, str]]:
-    """Yield (letter, value) for each option, and ("", word) for each operand.
-
-    ``with_value`` are the letters whose value follows: ``-nc3`` and ``-n -c 3`` are the same.  The
-    value is empty if it is missing.
-    """
-    words = iter(argv[1:])
-    for word in words:
-        if not word.startswith("-") or word == "-":
-            yield "", word
-            continue
-        letters = word[1:]
-        while letters:
-            letter, letters = letters[0], letters[1:]
-            if letter in with_value:
-                yield letter, letters or next(words, "")
-                break
-            yield letter, ""
-
-
-def parse_flags(argv: Sequence[str], letters: str) -> tuple[set[str], list[str]]:
-    """Separate leading single-letter flags from operands; words with other letters are operands."""
-    flags: set[str] = set()
-    words = list(argv[1:])
-    while words and re.fullmatch(f"-[{re.escape(letters)}]+", words[0]):
-        flags |= set(words.pop(0)[1:])
-    if words[:1] == ["--"]:
-        words.pop(0)
-    return flags, words

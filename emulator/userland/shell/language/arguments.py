@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import re
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import MAX_EXPANSION_BYTES, whole_number
 from podwire.emulator.userland.shell.language.tokens import BLANKS
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -16,25 +17,20 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.language.interpreter import Interpreter
 
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
+_READ: Final = Syntax("r s p= t= n=", missing="a d e i N u", in_order=True)
 
 
 async def read(shell: Interpreter, words: list[str]) -> int:
     """Read a line and split it into variables."""
     ctx = shell.ctx
-    rest = words[1:]
-    is_raw = False
-    prompt, seconds, count = "", None, 0
-    while rest and rest[0].startswith("-") and len(rest[0]) > 1:
-        option = rest.pop(0)
-        is_raw = is_raw or "r" in option[1:]
-        if option[-1] in "ptnd" and rest:
-            value = rest.pop(0)
-            if option[-1] == "p":
-                prompt = value
-            elif option[-1] == "t":
-                seconds = float(value) if re.fullmatch(r"\d{1,9}(\.\d*)?", value) else None
-            elif option[-1] == "n":
-                count = whole_number(value) or 0
+    try:
+        args = _READ.parse(words)
+        seconds, count = args.seconds("t", 0) if "t" in args else None, args.number("n", 0)
+    except OptionError as error:
+        raise UsageError(f"read: {error}") from None
+    prompt, is_raw = args.value("p", ""), "r" in args
+    if "s" in args and (ctx.tty or ctx.send_prompt is not None):
+        raise UsageError("read: -s is not emulated on a terminal")
     if prompt:
         ctx.err(prompt)
         await ctx.stderr.drain()
@@ -43,7 +39,7 @@ async def read(shell: Interpreter, words: list[str]) -> int:
             line, is_whole = await _read_line(shell, is_raw=is_raw, count=count)
     except TimeoutError:
         return 1
-    names = rest or ["REPLY"]
+    names = args.operands or ["REPLY"]
     for name, value in zip(names, _split_line(line, names, ctx.env), strict=True):
         if not _NAME.fullmatch(name):
             raise UsageError(f"read: {name}: bad variable name")

@@ -15,18 +15,19 @@ from podwire.emulator.userland.shell.options import (
     UnknownOptionError,
 )
 
-# -4, -N, -q, --http1.1 and --no-progress-meter select what this curl always does.
+# -4, -N, -q, --http1.1, --noproxy and --no-progress-meter select what this curl always does.
 _SYNTAX: Final = Syntax(
     "output|o= write-out|w= max-time|m= connect-timeout= header|H= request|X= data|d= data-raw= "
     "data-binary= data-ascii= data-urlencode= json= form|F= upload-file|T= user|u= cookie|b= "
     "range|r= user-agent|A= retry= retry-delay= retry-max-time= retry-connrefused retry-all-errors "
     "resolve= interface= max-redirs= cacert= referer|e= url= dump-header|D= silent|s show-error|S "
     "verbose|v head|I include|i location|L fail|f insecure|k ipv4|4 get|G no-buffer|N http1.0|0 "
-    "http1.1 remote-name|O globoff|g disable|q compressed no-progress-meter help|h version|V",
+    "http1.1 remote-name|O globoff|g disable|q compressed no-progress-meter help|h version|V "
+    "noproxy=",
     missing="# 1 2 3 6 : a B C c E J j K l M n P p Q R t U x Y y Z z anyauth basic capath cert "
     "ciphers config connect-to continue-at cookie-jar create-dirs digest dns-servers doh-url "
     "fail-early fail-with-body http2 http2-prior-knowledge http3 ipv6 keepalive-time key "
-    "limit-rate local-port location-trusted manual netrc next no-keepalive noproxy ntlm "
+    "limit-rate local-port location-trusted manual netrc next no-keepalive ntlm "
     "oauth2-bearer output-dir parallel path-as-is progress-bar proto proxy raw socks5 "
     "socks5-hostname speed-limit speed-time stderr tcp-nodelay tls-max tlsv1.2 tlsv1.3 trace "
     "trace-ascii trace-time unix-socket",

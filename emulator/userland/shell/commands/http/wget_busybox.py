@@ -59,7 +59,7 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
 
 async def _busybox_connect(exchange: Exchange, options: Options, address: str) -> None:
     try:
-        async with asyncio.timeout(options.timeout_s or None) as limit:
+        async with asyncio.timeout(options.connect_timeout_s or None) as limit:
             await exchange.connect()
     except OSError as error:
         if isinstance(error, TimeoutError) and limit.expired():

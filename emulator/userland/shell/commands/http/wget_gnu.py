@@ -72,7 +72,7 @@ async def _gnu_once(
         log(f"Connecting to {place}... ")
         async with Exchange(ctx.network, address, url.port) as exchange:
             try:
-                async with asyncio.timeout(options.timeout_s or GNU_TIMEOUT_S):
+                async with asyncio.timeout(options.connect_timeout_s or GNU_TIMEOUT_S):
                     await exchange.connect()
             except OSError as error:
                 text = (

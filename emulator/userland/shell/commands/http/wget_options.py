@@ -12,7 +12,7 @@ from podwire.emulator.userland.shell.options import Syntax, not_emulated
 DEFAULT_TRIES = 20
 # There is only IPv4, and no HTTPS whose certificate could be checked.
 _SYNTAX: Final = Syntax(
-    "O|output-document= P|directory-prefix= T|timeout|connect-timeout|read-timeout= "
+    "O|output-document= P|directory-prefix= T|timeout= connect-timeout= read-timeout= "
     "t|tries= U|user-agent= header= post-data= o|output-file= Y= w|wait= q|quiet "
     "S|server-response spider c|continue n= no-verbose 4|inet4-only "
     "no-check-certificate",
@@ -25,7 +25,7 @@ _SYNTAX: Final = Syntax(
 
 @dataclass(slots=True)
 class Options:
-    """The command line; ``timeout_s`` 0 means the default timeouts."""
+    """The command line; ``timeout_s`` is for reads, and a timeout of 0 means the default."""
 
     urls: list[str] = field(default_factory=list)
     headers: list[str] = field(default_factory=list)
@@ -40,6 +40,7 @@ class Options:
     server_response: bool = False
     spider: bool = False
     timeout_s: float = 0.0
+    connect_timeout_s: float = 0.0
     wait_s: float = 0.0
     tries: int = DEFAULT_TRIES
 
@@ -64,7 +65,8 @@ def parse_options(argv: list[str]) -> Options:
         resumes="c" in args,
         server_response="S" in args,
         spider="spider" in args,
-        timeout_s=args.seconds("T", 0.0),
+        connect_timeout_s=args.seconds("connect-timeout", args.seconds("T", 0.0)),
+        timeout_s=args.seconds("read-timeout", args.seconds("T", 0.0)),
         wait_s=args.seconds("w", 0.0),
         tries=args.number("t", DEFAULT_TRIES) or sys.maxsize,
     )

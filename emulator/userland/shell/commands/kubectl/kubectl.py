@@ -50,6 +50,12 @@ async def run_kubectl(
         named = words[at].startswith("--") and "=" not in words[at]
         at += 2 if letter or named else 1
     before, name, after = words[:at], words[at : at + 1], words[at + 1 :]
+    if not name:
+        try:
+            parse(before, table.COMMON)
+        except UsageError as error:
+            ctx.err(f"error: {error}\nSee 'kubectl --help' for usage.\n{limits}")
+            return 1
     if not name or name[0] in ("-h", "--help", "help"):
         ctx.out(HELP + "".join(f"  {verb}\n" for verb in table.VERBS) + f"\n{COMMAND.usage}\n")
         return 0

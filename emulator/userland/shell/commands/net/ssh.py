@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import socket
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.userland.shell.context import READ_BYTES, Command, ShellContext, os_error_text
+from podwire.emulator.userland.shell.context import (
+    READ_BYTES,
+    Command,
+    ShellContext,
+    os_error_text,
+    whole_number,
+)
 from podwire.emulator.userland.shell.options import Syntax, not_emulated
 
 if TYPE_CHECKING:
@@ -37,8 +44,12 @@ async def ssh(ctx: ShellContext, argv: list[str]) -> int:
     """Run the words after the host there, or a shell; returns the exit status."""
     args = _SYNTAX.parse(argv)
     words, port = args.operands, args.number("p", PORT, 1, 65535)
+    connect_s = None
     for setting in args.values("o"):
-        if setting.replace("=", " ").partition(" ")[0].lower() not in _SETTINGS:
+        name, _, value = setting.replace("=", " ").partition(" ")
+        if name.lower() == "connecttimeout" and whole_number(value) is not None:
+            connect_s = int(value) or None
+        elif name.lower() not in _SETTINGS:
             raise not_emulated(f"-o {setting}", EXIT_FAILED)
     if not all(name.endswith(KEY_FILE) for name in args.values("i")):
         raise not_emulated(f"a key other than ~/{KEY_FILE}", EXIT_FAILED)
@@ -46,14 +57,20 @@ async def ssh(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(USAGE)
         return EXIT_FAILED
     host = words[0].rpartition("@")[2]
-    return await log_in(ctx, host, words[1:], port=port)
+    return await log_in(ctx, host, words[1:], port=port, connect_s=connect_s)
 
 
 async def log_in(
-    ctx: ShellContext, host: str, command: list[str], *, port: int = PORT, name: str = ""
+    ctx: ShellContext,
+    host: str,
+    command: list[str],
+    *,
+    port: int = PORT,
+    name: str = "",
+    connect_s: float | None = None,
 ) -> int:
     """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
-    session = _Session(ctx, host, port)
+    session = _Session(ctx, host, port, connect_s)
     try:
         async with NodeClient(f"{host}:{port}", session) as client:
             status = await session.run(client, command)
@@ -74,7 +91,8 @@ async def log_in(
 class _Session:
     """Passes input, output, prompts, signals and edited files between two shells."""
 
-    def __init__(self, ctx: ShellContext, host: str, port: int) -> None:
+    def __init__(self, ctx: ShellContext, host: str, port: int, connect_s: float | None) -> None:
+        self._connect_s = connect_s
         self._ctx = ctx
         self._host = host
         self._port = port
@@ -86,7 +104,11 @@ class _Session:
     async def connect(self, address: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open the connection, and exchange the lines that SSH begins with."""
         network = self._ctx.network
-        reader, writer = await network.open_connection(self._host, self._port)
+        try:
+            async with asyncio.timeout(self._connect_s):
+                reader, writer = await network.open_connection(self._host, self._port)
+        except TimeoutError:
+            raise TimeoutError(errno.ETIMEDOUT, "Connection timed out") from None
         writer.write(BANNER)
         if not (await reader.readline()).startswith(b"SSH-"):
             writer.close()

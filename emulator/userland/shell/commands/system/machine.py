@@ -1,8 +1,12 @@
-"""nproc, uptime, free and df: a node's capacity, according to its Node object."""
+"""nproc, uptime, free and df: a node's capacity, according to its Node object, and its use."""
 
 from __future__ import annotations
 
 import datetime
+import os
+import posixpath
+import resource
+from pathlib import Path
 from typing import Final
 
 from podwire.emulator.userland.shell.context import Command, ShellContext
@@ -11,8 +15,8 @@ from podwire.emulator.userland.shell.options import OptionError, Syntax
 CPUS: Final = 4
 MEMORY_KIB: Final = 8 * 1024 * 1024
 DISK_KIB: Final = 20 * 1024 * 1024
-# Shares that a quiet machine uses.
-USED, CACHED = 0.06, 0.2
+_BLOCK_KIB: Final = 4
+_VIRTUAL: Final = ("/proc", "/sys", "/dev")
 _SYNTAXES: Final = {
     "nproc": Syntax("all", missing="ignore", most=0),
     "uptime": Syntax(missing="p s pretty since", most=0),
@@ -39,11 +43,13 @@ async def machine(ctx: ShellContext, argv: list[str]) -> int:
             now = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
             minutes = int(ctx.clock.monotonic()) // 60
             up = f"{minutes // 60}:{minutes % 60:02}" if minutes >= 60 else f"{minutes} min"
-            ctx.out(f" {now:%H:%M:%S} up {up},  1 user,  load average: 0.08, 0.03, 0.01\n")
+            # As in a container, the load is the host's.
+            load = ", ".join(f"{each:.2f}" for each in os.getloadavg())
+            ctx.out(f" {now:%H:%M:%S} up {up},  0 users,  load average: {load}\n")
         case "free":
             ctx.out(_memory(flags))
         case _:
-            ctx.out(_disk(flags))
+            ctx.out(_disk(flags, _used_kib(ctx, "/")))
     return 0
 
 
@@ -53,10 +59,31 @@ def _shown(kib: int, flags: set[str]) -> str:
     return str(kib // (1024**2 if "g" in flags else 1024 if "m" in flags else 1))
 
 
+def _resident_kib() -> int:
+    """Return the memory of the node's process, which also runs its pods."""
+    try:
+        pages = int(Path("/proc/self/statm").read_text().split()[1])
+    except OSError:
+        # macOS has no /proc, and reports the peak in bytes.
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
+    return pages * resource.getpagesize() // 1024
+
+
+def _used_kib(ctx: ShellContext, path: str) -> int:
+    """Return the disk space of a file, or of a directory and its contents."""
+    try:
+        if not ctx.files.is_dir(path):
+            return -(-ctx.files.size(path) // (_BLOCK_KIB * 1024)) * _BLOCK_KIB
+        paths = [posixpath.join(path, name) for name in ctx.files.listdir(path)]
+    except OSError:
+        return 0
+    return _BLOCK_KIB + sum(_used_kib(ctx, each) for each in paths if each not in _VIRTUAL)
+
+
 def _memory(flags: set[str]) -> str:
-    used, cached = int(MEMORY_KIB * USED), int(MEMORY_KIB * CACHED)
-    free = MEMORY_KIB - used - cached
-    row = [_shown(each, flags) for each in (MEMORY_KIB, used, free, 1024, cached, free + cached)]
+    used = min(_resident_kib(), MEMORY_KIB)
+    free = MEMORY_KIB - used
+    row = [_shown(each, flags) for each in (MEMORY_KIB, used, free, 0, 0, free)]
     head = ("total", "used", "free", "shared", "buff/cache", "available")
     zeros = ["0B" if "h" in flags else "0"] * 3
     return (
@@ -66,15 +93,20 @@ def _memory(flags: set[str]) -> str:
     )
 
 
-def _disk(flags: set[str]) -> str:
-    used = int(DISK_KIB * CACHED)
+def _rounded(kib: int) -> str:
+    power = (kib >= 1024) + (kib >= 1024**2)
+    return f"{-(-kib // 1024**power)}{'KMG'[power]}"
+
+
+def _disk(flags: set[str], used: int) -> str:
     amounts = (DISK_KIB, used, DISK_KIB - used)
+    share = -(-used * 100 // DISK_KIB)
     is_short = "h" in flags
     name = "Size" if is_short else "1K-blocks"
-    sizes = [f"{each / 1024**2:.0f}G" if is_short else str(each) for each in amounts]
+    sizes = [_rounded(each) if is_short else str(each) for each in amounts]
     return (
         f"Filesystem     {name:>9} {'Used':>9} {'Available':>9} Use% Mounted on\n"
-        f"overlay        {sizes[0]:>9} {sizes[1]:>9} {sizes[2]:>9}  20% /\n"
+        f"overlay        {sizes[0]:>9} {sizes[1]:>9} {sizes[2]:>9} {share:3}% /\n"
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import SWITCH, Verb
 
 if TYPE_CHECKING:
@@ -12,6 +13,8 @@ if TYPE_CHECKING:
 
 async def version(kube: Session) -> int:
     """Print the client's version, and the server's unless ``--client`` is given."""
+    if kube.args.words:
+        raise UsageError(f"extra arguments: [{' '.join(kube.args.words)}]")
     release = kube.release
     if kube.args.on("short") and not release.is_current:
         kube.ctx.out(f"Client Version: {release.version['gitVersion']}\n")
