@@ -34,6 +34,9 @@ MIN_INTERVAL_S = 0.002
 MAX_PAYLOAD = 65507
 # Errors of the connect(2) with which ping finds its source address, if there is no route.
 _OF_CONNECT = (errno.ENETUNREACH, errno.EINVAL, errno.EHOSTUNREACH)
+_NOT_PERMITTED: Final = (
+    "ping: Do you want to ping broadcast? Then -b. If not, check your local firewall rules\n"
+)
 USAGE = """
 Usage
   ping [options] <destination>
@@ -268,8 +271,7 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
         return 2
     if not busybox and _is_broadcast(ctx, parse_ip(address)):
         if not options.broadcast:
-            hint = "Then -b. If not, check your local firewall rules"
-            ctx.err(f"ping: Do you want to ping broadcast? {hint}\n")
+            ctx.err(_NOT_PERMITTED)
             return 2
         ctx.err("WARNING: pinging broadcast address\n")
     source = _source_address(ctx, options.source, parse_ip(address))
@@ -377,6 +379,9 @@ class _Session:
             self._header()
             self._ctx.err(f"ping: sendto: {text}\n")
             return 1
+        if error.errno == errno.EACCES:
+            self._ctx.err(_NOT_PERMITTED)
+            return 2
         if error.errno in _OF_CONNECT:
             self._ctx.err(f"ping: connect: {text}\n")
             return 2
