@@ -70,6 +70,7 @@ COMMANDS: Final = {
     "ip": "ip.ip",
     "kubectl": "kubectl.kubectl",
     "ethtool": "link.ethtool",
+    "iperf3": "link.iperf3",
     "tc": "link.tc",
     "arp": "net.arp",
     "arping": "net.arping",

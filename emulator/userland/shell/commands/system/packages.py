@@ -23,6 +23,7 @@ _PACKAGES: Final = {
     "netcat netcat-openbsd netcat-traditional nmap-ncat ncat busybox-extras": "nc telnet",
     "telnet inetutils-telnet": "telnet",
     "ethtool": "ethtool",
+    "iperf3": "iperf3",
     "tcpdump": "tcpdump",
     "traceroute": "traceroute",
     "procps procps-ng": "ps free pgrep pkill uptime watch",
