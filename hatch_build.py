@@ -30,7 +30,7 @@ COMPILED: Final = (
     "net/stack/netfilter/conntrack/*.py",
 )
 # Among those: text, and errors.py, for mypyc derives no class from OSError.
-LEFT_OUT: Final = ("__init__.py", "command.py", "render.py", "errors.py")
+LEFT_OUT: Final = ("__init__.py", "arguments.py", "command.py", "render.py", "errors.py")
 # All that they import; mypy need not read the rest.
 READ: Final = (
     "base/errors.py",

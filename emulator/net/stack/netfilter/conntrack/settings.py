@@ -4,30 +4,30 @@ from __future__ import annotations
 
 from typing import Final
 
-_PREFIX: Final = "net.netfilter.nf_conntrack_"
+_PREFIX: Final[str] = "net.netfilter.nf_conntrack_"
 
 # Set in the root namespace for all namespaces; each namespace may have MAX entries, 0 is no limit.
-MAX: Final = f"{_PREFIX}max"
-BUCKETS: Final = f"{_PREFIX}buckets"
+MAX: Final[str] = f"{_PREFIX}max"
+BUCKETS: Final[str] = f"{_PREFIX}buckets"
 # Whether LOG and TRACE work outside the root namespace; set there.
-LOG_ALL_NETNS: Final = "net.netfilter.nf_log_all_netns"
+LOG_ALL_NETNS: Final[str] = "net.netfilter.nf_log_all_netns"
 # Read-only.
-COUNT: Final = f"{_PREFIX}count"
+COUNT: Final[str] = f"{_PREFIX}count"
 
-TCP_BE_LIBERAL: Final = f"{_PREFIX}tcp_be_liberal"
-TCP_LOOSE: Final = f"{_PREFIX}tcp_loose"
+TCP_BE_LIBERAL: Final[str] = f"{_PREFIX}tcp_be_liberal"
+TCP_LOOSE: Final[str] = f"{_PREFIX}tcp_loose"
 
-GENERIC_TIMEOUT: Final = f"{_PREFIX}generic_timeout"
-ICMP_TIMEOUT: Final = f"{_PREFIX}icmp_timeout"
-UDP_TIMEOUT: Final = f"{_PREFIX}udp_timeout"
-UDP_STREAM_TIMEOUT: Final = f"{_PREFIX}udp_timeout_stream"
-TCP_ESTABLISHED_TIMEOUT: Final = f"{_PREFIX}tcp_timeout_established"
-TCP_CLOSE_WAIT_TIMEOUT: Final = f"{_PREFIX}tcp_timeout_close_wait"
+GENERIC_TIMEOUT: Final[str] = f"{_PREFIX}generic_timeout"
+ICMP_TIMEOUT: Final[str] = f"{_PREFIX}icmp_timeout"
+UDP_TIMEOUT: Final[str] = f"{_PREFIX}udp_timeout"
+UDP_STREAM_TIMEOUT: Final[str] = f"{_PREFIX}udp_timeout_stream"
+TCP_ESTABLISHED_TIMEOUT: Final[str] = f"{_PREFIX}tcp_timeout_established"
+TCP_CLOSE_WAIT_TIMEOUT: Final[str] = f"{_PREFIX}tcp_timeout_close_wait"
 # Of a connection picked up in the middle, until the other side is seen.
-TCP_UNACKNOWLEDGED_TIMEOUT: Final = f"{_PREFIX}tcp_timeout_unacknowledged"
+TCP_UNACKNOWLEDGED_TIMEOUT: Final[str] = f"{_PREFIX}tcp_timeout_unacknowledged"
 
 # Seconds, by name.
-TIMEOUTS: Final = {
+TIMEOUTS: Final[dict[str, int]] = {
     GENERIC_TIMEOUT: 600,
     ICMP_TIMEOUT: 30,
     UDP_TIMEOUT: 30,
@@ -44,7 +44,7 @@ TIMEOUTS: Final = {
 }
 
 # The name of the timeout, by TcpState; NONE and SYN_SENT2 have that of SYN_SENT.
-TCP_TIMEOUTS: Final = tuple(
+TCP_TIMEOUTS: Final[tuple[str, ...]] = tuple(
     f"{_PREFIX}tcp_timeout_{state}"
     for state in (
         *("syn_sent", "syn_sent", "syn_recv", "established", "fin_wait"),
@@ -53,5 +53,5 @@ TCP_TIMEOUTS: Final = tuple(
 )
 
 # Linux takes 65536 of both on a machine of 1 to 4 GiB.  An entry costs about 1 kB here.
-DEFAULT_MAX: Final = 65536
-DEFAULT_BUCKETS: Final = 65536
+DEFAULT_MAX: Final[int] = 65536
+DEFAULT_BUCKETS: Final[int] = 65536

@@ -113,7 +113,7 @@ class ConntrackTable:
         return self._root_sysctl.get(settings.MAX, settings.DEFAULT_MAX)
 
     def _timeout(self, name: str) -> float:
-        return self._sysctl.get(name, settings.TIMEOUTS[name])
+        return float(self._sysctl.get(name, settings.TIMEOUTS[name]))
 
     def notify(self, event: Event, connection: Connection) -> None:
         """Report an event to the listeners, if the connection is in the table."""
@@ -184,8 +184,11 @@ class ConntrackTable:
                 return None
             return self._create(packet, key, now)
         connection, reply = found
-        advance = self._advance_and_notify if self.listeners else self._advance
-        if not advance(connection, packet, reply, now):
+        if self.listeners:
+            is_valid = self._advance_and_notify(connection, packet, reply, now)
+        else:
+            is_valid = self._advance(connection, packet, reply, now)
+        if not is_valid:
             self.statistics.invalid += 1
             return None
         packet.ct, packet.ct_reply = connection, reply
