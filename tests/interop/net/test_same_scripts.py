@@ -3,7 +3,7 @@
 A script may also be rejected as "not emulated"; accepting it with a different result is a failure.
 The files in ``same_scripts`` have one script per line.  Each starts in a new namespace in which
 ``lo`` is up and the veth ``e0`` (10.1.1.1/24) is connected to ``e1`` (10.1.1.2/24) in namespace
-``b``.
+``b``.  The prefix ``differs:`` marks a known difference, which is an expected failure.
 """
 
 from __future__ import annotations
@@ -45,8 +45,13 @@ ip -n b addr add 10.1.1.2/24 dev e1; ip -n b link set e1 up
 """
 # Linux reports the carrier of a new link a moment later.
 LINUX_WAIT: Final = "until ip link show e0 | grep -q 'state UP'; do sleep 0.01; done\n"
+DIFFERS: Final = "differs: "
 SCRIPTS: Final = [
-    pytest.param(line, id=f"{path.stem}-{number}")
+    pytest.param(
+        line.removeprefix(DIFFERS),
+        id=f"{path.stem}-{number}",
+        marks=pytest.mark.xfail(line.startswith(DIFFERS), reason="known difference", strict=False),
+    )
     for path in sorted(Path(__file__).with_name("same_scripts").glob("*.txt"))
     for number, line in enumerate(path.read_text().splitlines(), 1)
     if line and not line.startswith("#")
@@ -56,7 +61,7 @@ SCRIPTS: Final = [
 def on_linux(script: str) -> tuple[int, str]:
     if os.geteuid() != 0:
         pytest.skip("needs root to create a network namespace")
-    programs = re.findall(r"\b(?:iptables|ipset|conntrack|netstat|nstat|ping|sysctl)\b", script)
+    programs = re.findall(r"\b(?:ifconfig|iptables|ipset|netstat|nstat|ping|sysctl)\b", script)
     for program in ("unshare", "ip", *programs):
         if shutil.which(program) is None:
             pytest.skip(f"{program} is not installed")
