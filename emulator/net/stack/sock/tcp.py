@@ -7,8 +7,8 @@ never runs inside input.  Sequence numbers are unwrapped into Python integers on
 to 32 bits on exit.
 
 Further: RFC 5961 (challenge ACKs), RFC 7323 (window scale), RFC 2018/6675 (SACK), RFC 5681/6582
-(congestion), RFC 6298 (retransmission timer), RFC 1191 (PMTU), RFC 5927 (ICMP).  Not supported:
-timestamps, urgent data, Fast Open, ECN.
+(congestion), RFC 6298 (retransmission timer), RFC 8985 (tail loss probe), RFC 1191 (PMTU), RFC 5927
+(ICMP).  Not supported: timestamps, urgent data, Fast Open, ECN.
 
 One long file, because it has everything that may change the state of a connection.
 """
@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
-from podwire.emulator.net.stack.sock.tcp_send import Sender
+from podwire.emulator.net.stack.sock.tcp_send import DELAYED_ACK_S, Sender
 from podwire.emulator.net.stack.sock.tcp_state import RECEIVING, SENDING, TRANSITIONS, Input, State
 from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN, Options
 from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, SEQ_MASK, Segment
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
 DEFAULT_MSS: Final = 536  # RFC 9293 section 3.7.1: when the peer names none
 MIN_MSS: Final = 48  # TCP_MIN_SND_MSS: so no peer can make us send tiny segments
-DELAYED_ACK_S: Final = 0.04  # TCP_DELACK_MIN
 ORPHAN_RETRIES: Final = 8  # net.ipv4.tcp_orphan_retries 0 means 8
 TIME_WAIT_S: Final = 60.0  # TCP_TIMEWAIT_LEN
 CHALLENGE_INTERVAL_S: Final = 0.5  # net.ipv4.tcp_invalid_ratelimit
@@ -531,7 +530,9 @@ class TcpConnection:
 
     def get_timer(self) -> float | None:
         """Return when to call ``handle_timer``; None if nothing waits."""
-        at = self.snd.rto_at
+        at, probe_at = self.snd.rto_at, self.snd.probe_at
+        if probe_at is not None and (at is None or probe_at < at):
+            at = probe_at
         if self._delack_at is not None and (at is None or self._delack_at < at):
             at = self._delack_at
         if self._linger_at is not None and (at is None or self._linger_at < at):
@@ -554,6 +555,8 @@ class TcpConnection:
             return
         if snd.rto_at is not None and now >= snd.rto_at:
             self._retransmission_timeout()
+        elif snd.probe_at is not None and now >= snd.probe_at and snd.on_probe_timeout(now):
+            self.mib["TcpExtTCPLossProbes"] += 1
         if self._keepalive is not None and now >= self._keepalive.at:
             # What is sent again anyway is a probe, too.
             if snd.una == snd.nxt and self._keepalive.has_lost_peer(now):
@@ -686,7 +689,8 @@ class TcpConnection:
         if transition:
             self._transition(Input.DELETE)
         self.error = error
-        self.snd.rto_at = self._delack_at = self._linger_at = self._keepalive = None
+        self.snd.rto_at = self.snd.probe_at = None
+        self._delack_at = self._linger_at = self._keepalive = None
         self._syn_due = self._ack_now = self._wants_probe = False
         self._acks_owed = 0
         self.snd.buffer.clear()

@@ -6,6 +6,9 @@ application); the FIN takes the position ``end``.  While something is deemed los
 from ``una`` to ``lost_end`` and sends again what is in no SACKed range.  The estimate of what is in
 flight (RFC 6675's pipe) is bounded by the congestion window, everything that is sent by the peer's
 window.
+
+Too few segments follow a loss at the tail to reveal it, so after two round trips without an ACK the
+last segment is sent again as a probe (RFC 8985 section 7).  Its SACK shows that the rest is lost.
 """
 
 from __future__ import annotations
@@ -20,6 +23,9 @@ from podwire.emulator.net.wire.tcp import FIN, PSH
 
 MIN_SEND_BUFFER: Final = 4608  # SOCK_MIN_SNDBUF
 DUP_THRESH: Final = 3  # RFC 5681, RFC 6675
+DELAYED_ACK_S: Final = 0.04  # TCP_DELACK_MIN
+# Added to the probe timeout.  Linux adds 2 ms; here the peer is a process that may wait for a CPU.
+PROBE_SLACK_S: Final = 0.01
 # A super-segment leaves the host as one send of VXLAN datagrams: at most 65,507 bytes (UDP over
 # IPv4) with headers of up to 100 bytes (IP, TCP with options, Ethernet, VXLAN) before each piece,
 # and at most 64 datagrams (UDP_MAX_SEGMENTS).
@@ -47,6 +53,8 @@ class Sender:
         "_cwnd_limited",
         "_dupacks",
         "_force_one",
+        "_probe_due",
+        "_probe_end",
         "_rtt_at",
         "_rtt_seq",
         "_sent_at",
@@ -61,6 +69,7 @@ class Sender:
         "mss",
         "nodelay",
         "nxt",
+        "probe_at",
         "push_out",
         "recover",
         "recovery",
@@ -93,6 +102,11 @@ class Sender:
         self.cc = NewReno(mss)
         self.rtt = RttEstimator()
         self.rto_at: float | None = None
+        self.probe_at: float | None = None
+        self._probe_due = False
+        self._probe_end = (
+            iss  # SND.NXT at the last probe; there is no other until it is acknowledged
+        )
         self.retransmits = 0  # segments sent again, for ``ss``
         self.recovery = Recovery.OPEN
         self.recover = self.lost_end = self.rexmit = iss
@@ -230,6 +244,20 @@ class Sender:
         ):
             cc.on_ack(acked)
         self.rto_at = now + self.rtt.rto() if self.una < self.nxt else None
+        self._schedule_probe(now)
+
+    def _schedule_probe(self, now: float) -> None:
+        """Arm or cancel the probe timer (tcp_schedule_loss_probe)."""
+        self.probe_at = None
+        flight = self.nxt - self.una
+        # For a single segment Linux allows for a delayed ACK of 200 ms, which is the RTO.
+        least = self.mss if self.recovery is Recovery.OPEN else 0
+        if flight <= least or not self.sack_ok or self.una < self._probe_end:
+            return
+        srtt = self.rtt.srtt
+        if srtt is not None and self.recovery is not Recovery.LOSS:
+            delay_s = DELAYED_ACK_S if flight < 2 * self.mss else 0.0
+            self.probe_at = now + 2 * srtt + PROBE_SLACK_S + delay_s
 
     def _detect_loss(self) -> None:
         if self.sack_ok:
@@ -238,6 +266,10 @@ class Sender:
             lost_end = self.una + self.mss
         else:
             return
+        self._mark_lost(lost_end)
+
+    def _mark_lost(self, lost_end: int) -> None:
+        """Begin or extend fast recovery: what is below ``lost_end`` and not SACKed is lost."""
         if lost_end <= self.una:
             return
         if self.recovery is Recovery.OPEN:
@@ -249,12 +281,15 @@ class Sender:
             self.recover = self.nxt
             self.rexmit = self.una
             self._force_one = True
-            self._rtt_seq = None
+            self._rtt_seq = self.probe_at = None
         if self.recovery is Recovery.FAST:
             self.lost_end = max(self.lost_end, min(lost_end, self.recover))
 
     def _sack_lost_end(self) -> int:
         """Everything below this and not SACKed is lost: three segments above it arrived."""
+        ranges = self.sacked.ranges
+        if ranges and self.una < self._probe_end <= ranges[-1][1]:
+            return ranges[-1][0]  # the probe arrived, and what was sent long before it did not
         above = 0
         for start, end in reversed(self.sacked.ranges):
             above += end - start
@@ -266,6 +301,25 @@ class Sender:
         return self.una
 
     # -- timers ------------------------------------------------------------------------------
+
+    def on_probe_timeout(self, now: float) -> bool:
+        """The probe timer fired; True if a probe is due, False if the loss is already evident."""
+        self.probe_at = None
+        if self.una == self.nxt or self.recovery is Recovery.LOSS:
+            return False
+        self._probe_end = self.nxt
+        self.rto_at = now + self.rtt.rto()
+        self._rtt_seq = None
+        # As with RACK: later data or a retransmission has arrived, and the time for reordering
+        # is over.
+        if self.recovery is Recovery.FAST:
+            self._mark_lost(self.recover)
+        elif self.sacked.ranges:
+            self._mark_lost(self.sacked.ranges[-1][0])
+            self._probe_end = self.una
+        else:
+            self._probe_due = True
+        return self._probe_due
 
     def on_timeout(self) -> None:
         """The retransmission timer fired with data in flight: all of it is lost (RFC 6298 5.4)."""
@@ -280,7 +334,7 @@ class Sender:
         self._dupacks = 0
         self._force_one = True
         self._rtt_seq = None
-        self.rto_at = None
+        self.rto_at = self.probe_at = None
 
     def on_mtu(self, mss: int) -> None:
         """The path MTU is smaller: send again in smaller pieces, no congestion (RFC 1191 6.5)."""
@@ -316,10 +370,17 @@ class Sender:
             self._sent_at = None
         if self.rexmit < self.lost_end or self._force_one:
             self._poll_lost(chunks)
+        if self._probe_due:
+            self._probe_due = False
+            if self.una < self.nxt:
+                chunks.append(self._chunk(max(self.una, self.nxt - self.mss), self.nxt))
+                self.retransmits += 1
         if self.nxt < last:
             self._poll_new(chunks, last, now)
         if chunks:
             self._sent_at = now
+            if self.recovery is Recovery.OPEN:
+                self._schedule_probe(now)
         if self.rto_at is None and self.una < last:
             # With nothing in flight this is the persist timer (zero or silly window).
             self.rto_at = now + self.rtt.rto()

@@ -410,7 +410,7 @@ def test_a_second_timeout_discards_sack_information(timeouts: int, again: int) -
     one = ISS + 1
     give(c, ACK, 0, 0, options=Options(sack=((one + 1000, one + 3000),)))
     for _ in range(timeouts):
-        now = c.get_timer()
+        now = c.snd.rto_at
         c.handle_timer(now=now)
         assert shape(out(c, now)) == [("A", 0, 0, MSS)]
     assert shape(give(c, ACK, 0, 1000, now=now))[0][1] == again
