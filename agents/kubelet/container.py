@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from podwire.agents.kubelet.core.messages import MAX_MESSAGE_BYTES
 from podwire.agents.kubelet.core.real_pods import check_not_root, groups_of
+from podwire.agents.kubelet.core.sysctls import credentials_of
 from podwire.agents.kubelet.core.texts import start_failed
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.owner import CURRENT_OWNER, Owner
@@ -140,6 +141,8 @@ class Container:
     # In the node's table of processes.
     pid: int = 0
     watches: ClusterWatches | None = None
+    # Records an Event about something that is not emulated.
+    warn: Callable[[str], None] = lambda text: None
     stop: asyncio.Event = field(default_factory=asyncio.Event)
     stdout: Broadcast = field(init=False)
     stderr: Broadcast = field(init=False)
@@ -171,6 +174,7 @@ class Container:
             self.stdin = self.input.reader
         self.processes.handle_first = lambda name: False
         self.network = self.sandbox.network.with_resolver(self._resolver)
+        self.network.credentials = credentials_of(self.spec)
 
     def join(self, target: Container) -> None:
         """Be in the PID namespace of another container; comes before ``start``."""
@@ -352,6 +356,7 @@ class Container:
             cwd=self._directory,
             uid=int(self.spec.security.get("runAsUser") or 0),
             groups=(int(self.spec.security.get("runAsGroup") or 0), *groups_of(self.spec)),
+            warn=self.warn if self.spec.security.get("privileged") else None,
         )
 
     def can_execute(self, word: str) -> bool:

@@ -17,6 +17,7 @@ from podwire.agents.kubelet.core.recover import recover_record
 from podwire.agents.kubelet.core.sandbox import complaint_of
 from podwire.agents.kubelet.core.spec import PodSpec
 from podwire.agents.kubelet.core.status import pod_phase
+from podwire.agents.kubelet.core.sysctls import FORBIDDEN, forbidden
 from podwire.agents.kubelet.core.texts import PORTS_TAKEN
 from podwire.agents.kubelet.logs import drop_other_logs
 from podwire.agents.kubelet.meter import Meter
@@ -226,6 +227,7 @@ class Kubelet:
                 self.config.on_pods_changed()
                 continue
             record = recover_record(pod, self._role.clock.time())
+            self._reject_unsafe_sysctls(pod, record)
             self._reject_taken_ports(pod, record)
             worker = PodWorker(self._runtime, pod, record)
             self.workers[key] = worker
@@ -263,6 +265,16 @@ class Kubelet:
             inner = inner.exceptions[0]
         text = f"Error syncing pod, skipping: {type(inner).__name__}: {inner}"
         self._recorder.event(obj, PODS, "Warning", "FailedSync", text)
+
+    def _reject_unsafe_sysctls(self, pod: PodSpec, record: PodRecord) -> None:
+        message = forbidden(pod)
+        if (
+            message
+            and not record.rejected
+            and pod_phase(pod, record) not in ("Succeeded", "Failed")
+        ):
+            record.rejected = (FORBIDDEN, f"Pod was rejected: {message}")
+            self._recorder.event(pod.obj, PODS, "Warning", FORBIDDEN, message)
 
     # Host ports
 

@@ -28,6 +28,7 @@ from podwire.agents.kubelet.core.real_pods import (
     user_of,
     why_not_started,
 )
+from podwire.agents.kubelet.core.sysctls import sysctls_of
 from podwire.agents.kubelet.program_streams import Streams
 from podwire.agents.kubelet.volume_directories import directory_of, let_all_write
 from podwire.emulator.base.errors import PodwireError
@@ -153,6 +154,8 @@ class RealContainers(Containers):
     def make(self, pod: PodSpec, **fields: Any) -> Container:
         if isinstance(fields["image"], RealImage):
             shares = bool(pod.obj["spec"].get("shareProcessNamespace"))
+            if names := ", ".join(sysctls_of(pod)):
+                fields["warn"](f"sysctls are not emulated for real programs: {names}")
             return RealContainer(self, shares_processes=shares, **fields)
         return super().make(pod, **fields)
 

@@ -19,6 +19,7 @@ from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.stopping import stop_order
+from podwire.agents.kubelet.core.sysctls import NOT_EMULATED
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.logs import PodLogs, last_output
@@ -212,6 +213,8 @@ class PodWorker:
             self._new_sandbox_id = ""
         for text in resolv_conf(pod, node.config, node.config.read_resolv_conf()).complaints:
             self._event("Warning", "DNSConfigForming", text)
+        for text in self.sandbox.warnings:
+            self._event("Warning", NOT_EMULATED, text)
         pause = Program("/pause", self._now(), lambda _: self.renew_sandbox(sandbox_id))
         self.sandbox.pid = node.processes.add_program(pause)
         if node.config.before_containers is not None:
@@ -252,6 +255,7 @@ class PodWorker:
             role=node.role,
             tools=node.config.tools,
             watches=node.watches,
+            warn=lambda text: self._event("Warning", NOT_EMULATED, text, spec),
         )
         events = node.config.behavior.events
         self._event(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
+from podwire.agents.kubelet.core.sysctls import apply_sysctls
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -67,6 +68,8 @@ class Sandbox:
     ips: tuple[str, ...]
     # The process that keeps the namespace, in the node's table.
     pid: int = 0
+    # About sysctls of the pod that have no effect.
+    warnings: tuple[str, ...] = ()
 
     @property
     def ip(self) -> str:
@@ -90,11 +93,21 @@ async def create_sandbox(
     hostname = pod.hostname or pod.name
     if pod.host_network:
         host_name = config.host_name or config.node_name
-        return Sandbox(sandbox_id, "", kernel.root, root_network, host_name, (config.node_ip,))
+        warnings = tuple(apply_sysctls(pod, kernel.root))
+        return Sandbox(
+            sandbox_id,
+            "",
+            kernel.root,
+            root_network,
+            host_name,
+            (config.node_ip,),
+            warnings=warnings,
+        )
     netns = f"cni-{sandbox_id}"
     ns = kernel.netns_add(netns)
     try:
         ns.link_set("lo", up=True)
+        warnings = tuple(apply_sysctls(pod, ns))
         attachment = await plugin.add(sandbox_id, netns, pod)
     except BaseException:
         kernel.netns_del(netns)
@@ -104,7 +117,9 @@ async def create_sandbox(
     for alias in pod.host_aliases:
         for name in alias.get("hostnames") or ():
             hosts.setdefault(name, []).append(alias["ip"])
-    return Sandbox(sandbox_id, netns, ns, StackNetwork(ns, hosts=hosts), hostname, ips)
+    return Sandbox(
+        sandbox_id, netns, ns, StackNetwork(ns, hosts=hosts), hostname, ips, warnings=warnings
+    )
 
 
 async def delete_sandbox(sandbox: Sandbox, kernel: Kernel, plugin: PodNetwork) -> None:

@@ -280,7 +280,12 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
     try:
         opened = ctx.network.open_ping(source)
     except OSError as error:
-        ctx.err(f"ping: bind: {os_error_text(error)}\n")
+        if error.errno != errno.EACCES:
+            ctx.err(f"ping: bind: {os_error_text(error)}\n")
+        elif busybox:
+            ctx.err("ping: permission denied (are you root?)\n")
+        else:
+            ctx.err("ping: socket: Operation not permitted\n")
         return 1 if busybox else 2
     with opened as sock:
         return await _Session(ctx, options, address, sock, source, busybox=busybox).run()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.net.aio.stack_transport import StackTransport
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
     Command,
@@ -109,6 +110,8 @@ class _Session:
                 reader, writer = await network.open_connection(self._host, self._port)
         except TimeoutError:
             raise TimeoutError(errno.ETIMEDOUT, "Connection timed out") from None
+        if isinstance(writer.transport, StackTransport):
+            writer.transport.keep_alive()  # TCPKeepAlive, with the times of the sysctls
         writer.write(BANNER)
         if not (await reader.readline()).startswith(b"SSH-"):
             writer.close()
