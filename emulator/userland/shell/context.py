@@ -310,6 +310,6 @@ def parse_seconds(text: str) -> float | None:
 
 def os_error_text(error: OSError) -> str:
     """The text of the error's errno, such as ``No such file or directory``."""
-    if error.errno is not None and error.errno > 0:
+    if error.errno is not None and error.errno > 0 and error.strerror != "not emulated":
         return os.strerror(error.errno)
     return error.strerror or type(error).__name__

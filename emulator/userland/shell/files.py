@@ -104,7 +104,7 @@ class MemoryFiles:
         self.modes: dict[str, int] = {}
         self.owners: dict[str, tuple[int, int]] = {}
         self._files: dict[str, tuple[Content, float]] = dict(files or {})
-        self._generated = dict(generated or {})
+        self._generated: Mapping[str, Callable[[], bytes]] = dict(generated or {})
         self._directories: dict[str, None] = dict.fromkeys(("/", *directories))
         self._mounts: dict[str, tuple[MemoryFiles, str, bool]] = {}
         self._limit = limit

@@ -1,4 +1,4 @@
-"""Adds /proc/net and /sys/class/net of a network namespace to a file system."""
+"""Adds /proc/net, /proc/sys and /sys/class/net of a network namespace to a file system."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.files import MemoryFiles, file_error, normalize
+from podwire.emulator.userland.shell.proc_sys import ProcSys
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -15,16 +16,22 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import Files
 
 _PROC: Final = "/proc/net/"
+_PROC_SYS: Final = "/proc/sys/"
 _SYS: Final = "/sys/class/net/"
-# Directories above the two, which the underlying file system may lack, and what they gain.
-_PARENTS: Final = {"/proc": "net", "/sys": "class", "/sys/class": "net"}
+# Directories above them, which the underlying file system may lack, and what they gain.
+_PARENTS: Final = {"/proc": ("net", "sys"), "/sys": ("class",), "/sys/class": ("net",)}
 
 
-def with_net_files(files: Files, ns: NetNs, clock: Callable[[], float]) -> Files:
-    """Return ``files`` as a command in ``ns`` sees them; ``clock`` returns Unix seconds."""
+def with_net_files(
+    files: Files, ns: NetNs, clock: Callable[[], float], warn: Callable[[str], None] | None
+) -> Files:
+    """Return ``files`` as a command in ``ns`` sees them; ``clock`` returns Unix seconds.
+
+    ``warn`` is that of ``ShellContext``.
+    """
     if isinstance(files, NetFiles):
-        return files if files.ns is ns else NetFiles(files.below, ns, clock)
-    return NetFiles(files, ns, clock)
+        return files if files.ns is ns else NetFiles(files.below, ns, clock, warn)
+    return NetFiles(files, ns, clock, warn)
 
 
 def _content(path: str, text: str | None) -> bytes:
@@ -33,17 +40,44 @@ def _content(path: str, text: str | None) -> bytes:
     return text.encode()
 
 
-class NetFiles:
-    """A file system with the read-only files of a namespace laid over ``below``."""
+class _SysctlFiles(MemoryFiles):
+    """/proc/sys, where only the existing files can be written."""
 
-    def __init__(self, below: Files, ns: NetNs, clock: Callable[[], float]) -> None:
+    def __init__(self, clock: Callable[[], float], sysctls: ProcSys) -> None:
+        super().__init__(clock, writable=())
+        self._generated = self._sysctls = sysctls
+
+    def write(self, path: str, data: bytes, *, append: bool = False) -> None:
+        name = normalize(path)
+        if name not in self._sysctls:
+            raise file_error(errno.EISDIR if self.is_dir(name) else errno.ENOENT, path)
+        if not self._sysctls.write(name, data):
+            raise file_error(errno.EINVAL, path)
+
+    def is_read_only(self, path: str) -> bool:
+        return normalize(path) not in self._sysctls
+
+
+class NetFiles:
+    """A file system with the files of a namespace laid over ``below``."""
+
+    def __init__(
+        self,
+        below: Files,
+        ns: NetNs,
+        clock: Callable[[], float],
+        warn: Callable[[str], None] | None,
+    ) -> None:
         self.below = below
         self.ns = ns
         self._clock = clock
+        self._warn = warn
 
     def _at(self, path: str) -> Files:
         """Return the file system that has a path."""
         name = normalize(path)
+        if f"{name}/".startswith(_PROC_SYS):
+            return _SysctlFiles(self._clock, ProcSys(self.ns, self._warn))
         if f"{name}/".startswith((_PROC, _SYS)) or (
             name in _PARENTS and not self.below.is_dir(name)
         ):
@@ -74,7 +108,7 @@ class NetFiles:
         """The names in a directory, sorted."""
         names = self._at(path).listdir(path)
         added = _PARENTS.get(normalize(path))
-        return names if added is None else sorted({*names, added})
+        return names if added is None else sorted({*names, *added})
 
     def size(self, path: str) -> int:
         """The file's size; 0 for an attribute that cannot be read now."""

@@ -75,7 +75,7 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         return EXIT_NOT_FOUND
     if name in _SHELLS:
         ctx = replace(ctx, shell_path=argv[0])
-    ctx.files = with_net_files(ctx.files, ctx.ns, ctx.clock.time)
+    ctx.files = with_net_files(ctx.files, ctx.ns, ctx.clock.time, ctx.warn)
     token = CURRENT_OWNER.set(_owner(ctx, name))
     try:
         work = command.run(ctx, [name, *argv[1:]])

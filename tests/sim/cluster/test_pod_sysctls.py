@@ -1,0 +1,63 @@
+"""Sysctls of pods: ``securityContext.sysctls``, privileged init containers, and /proc/sys."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+
+def pod(name: str, sysctls: dict[str, str], user: int = 0, **more: Any) -> dict[str, Any]:
+    security = {"runAsUser": user, "sysctls": [{"name": k, "value": v} for k, v in sysctls.items()]}
+    container = {"name": "c", "image": "busybox", "command": ["sleep", "86400"]}
+    spec = {"nodeName": "node-0", "containers": [container], "securityContext": security, **more}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=1)
+async def test_sysctls_are_applied_rejected_or_reported(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    script = (
+        "sysctl -w vm.max_map_count=262144 && echo 1 > /proc/sys/fs/file-max && "
+        "echo 77 > /proc/sys/net/core/somaxconn"
+    )
+    init = {"name": "i", "image": "busybox", "command": ["sh", "-c", script]}
+    strict = {
+        "net.ipv4.ip_unprivileged_port_start": "1024",
+        "net.ipv4.ping_group_range": "1 0",
+        "net.ipv4.ip_local_port_range": "40000 40010",
+        "net.ipv4.tcp_syncookies": "0",
+    }
+    privileged = {**init, "securityContext": {"privileged": True}}
+    await cluster.apply(pod("unsafe", {"net.core.somaxconn": "1024"}))
+    await cluster.apply(pod("invalid", {"net.ipv4.ip_local_port_range": "9 1"}))
+    await cluster.apply(pod("strict", strict, 1000))
+    await cluster.apply(pod("tuned", {}, 1000, initContainers=[privileged]))
+    await cluster.wait("pod/strict")
+    await cluster.wait("pod/tuned")
+
+    async def run(where: str, script: str) -> str:
+        done = await cluster.exec(where, "sh", "-c", f"{{ {script}; }} 2>&1")
+        return done.stdout
+
+    assert await run("strict", "cat /proc/sys/net/ipv4/ip_local_port_range") == "40000\t40010\n"
+    assert "ermission denied" in await run("strict", "timeout 1 nc -l -p 80")
+    assert "permission denied" in await run("strict", "ping -c 1 127.0.0.1")
+    assert "not emulated" in await run("strict", "sysctl -w vm.swappiness=1")
+    assert "not emulated" in await run("node-0", "echo 1 > /proc/sys/vm/swappiness")
+    assert "denied" not in await run("tuned", "timeout 1 nc -l -p 80; ping -c 1 127.0.0.1")
+    assert await run("tuned", "sysctl -n net.core.somaxconn") == "77\n"
+    in_namespace = "ip netns add a; ip netns exec a cat /proc/sys/net/ipv4/ip_forward"
+    assert await run("node-0", in_namespace) == "0\n"
+
+    status = (await cluster.get("pod/unsafe"))["status"]
+    assert (status["phase"], status["reason"]) == ("Failed", "SysctlForbidden")
+    assert 'forbidden sysctl: "net.core.somaxconn" not allowlisted' in status["message"]
+    events = await run("node-0", "kubectl get events")
+    for name in ("vm.max_map_count", "fs.file-max", "net.ipv4.tcp_syncookies"):
+        assert f'sysctl "{name}" is not emulated' in events
+    assert "write /proc/sys/net/ipv4/ip_local_port_range: invalid argument" in events
