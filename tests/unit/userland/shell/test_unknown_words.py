@@ -54,7 +54,7 @@ ANY_OPERAND = {
     "realpath", "tee", "touch", "watch", "wget", "which", "vi", "vim", "nano", "ssh",
 }  # fmt: skip
 # Commands that still skip words.  This list may only shrink.
-SKIPS_WORDS = {"arp", "bridge", "ifconfig", "ip", "route", "sysctl"}
+SKIPS_WORDS = {"arp", "bridge", "ifconfig", "ip", "route"}
 
 
 async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:

@@ -209,8 +209,9 @@ async def _relay_datagrams(
         async with asyncio.TaskGroup() as group:
             sender = group.create_task(send(), name="nc.send")
             while datagram := await asyncio.wait_for(protocol.arrived.get(), options.wait_s):
-                if "l" not in options.flags or "k" in options.flags or datagram[1] == peer:
-                    ctx.stdout.write(datagram[0])
+                data, origin = datagram
+                if "l" not in options.flags or "k" in options.flags or origin == peer:
+                    ctx.stdout.write(data)
                     await ctx.stdout.drain()
             sender.cancel()
             code = 1
