@@ -45,6 +45,7 @@ LINES = {
     "brctl": "show", "ifconfig": "lo", "route": "-n", "arp": "-n", "netstat": "-tn", "ss": "-tn",
     "sysctl": "net.ipv4.ip_forward", "tcpdump": "'-i lo' icmp", "conntrack": "-L",
     "iptables": "'-S INPUT'", "iptables-nft": "'-S INPUT'", "iptables-legacy": "'-S INPUT'",
+    "tc": "qdisc add dev lo root netem delay 1ms", "ethtool": "-k lo", "iperf3": "'-c 127.0.0.1'",
     "nstat": "-z 'Tcp*'",
     "ipset": "list", "nft": "list ruleset",
 }  # fmt: skip

@@ -8,7 +8,7 @@ import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import BROADCAST_MAC, parse_ip
+from podwire.emulator.net.addr import BROADCAST_MAC, format_mac, parse_ip
 from podwire.emulator.net.wire.ethernet import (
     ETHERTYPE_IPV4,
     HEADER_LEN,
@@ -54,6 +54,7 @@ _SUPPRESSED: Final = "tcpdump: verbose output suppressed, use -v[v]... for full 
 class _Caught(NamedTuple):
     at: float
     device: str
+    ifindex: int
     ethernet: bool
     frame: bytes
     outbound: bool
@@ -103,8 +104,6 @@ async def tcpdump(ctx: ShellContext, argv: list[str]) -> int:
         raise OptionError(f"{name}: No such device exists\n(No such device exists)")
     if name != "any" and not devices[name].up:
         raise OptionError(f"{name}: That device is not up")
-    if name == "any" and {"e", "xx"} & _flags(args):
-        raise not_emulated("showing the link-layer header of 'any'")
     count = whole_number(args.value("c", "0"))
     if count is None or ("c" in args and not count):
         raise OptionError(f"invalid packet count {args.value('c')}")
@@ -160,12 +159,14 @@ class _Capture:
         names = list(ctx.ns.devices) if name == "any" else [name]
 
         def listen(device: str) -> CaptureHandle:
+            ifindex = ctx.ns.devices[device].index
+
             def sink(at: float, frame: bytes, outbound: bool) -> None:
                 if device == "lo" and outbound:
                     return  # libpcap shows only the received copy
                 if self._direction == ("in" if outbound else "out"):
                     return
-                caught = _Caught(at, device, is_ethernet[device], bytes(frame), outbound)
+                caught = _Caught(at, device, ifindex, is_ethernet[device], bytes(frame), outbound)
                 link = caught.frame.removesuffix(caught.packet)
                 link = bytes(_COOKED_HEADER_LEN) if name == "any" else link
                 if not wanted(Seen.of(caught.ethertype, caught.packet, link, outbound)):
@@ -232,26 +233,39 @@ class _Capture:
 
     def _cooked(self, caught: _Caught) -> bytes:
         """The packet with the header of LINUX_SLL2."""
-        device = self._ctx.ns.devices.get(caught.device)
         source = Frame.parse(caught.frame).src if caught.ethernet else b""
         hardware = 772 if caught.device == "lo" else 1 if caught.ethernet else 768  # ARPHRD_*
-        fields = (device.index if device else 0, hardware, caught.kind, len(source), source)
+        fields = (caught.ifindex, hardware, caught.kind, len(source), source)
         return struct.pack(">H2xIHBB8s", caught.ethertype, *fields) + caught.packet
+
+    def _cooked_line(self, caught: _Caught) -> str:
+        """The description of a packet on ``any``."""
+        text = f"{caught.device:5} {_PACKET_KINDS[caught.kind]:3} "
+        if "e" in self._flags:
+            source = f"{format_mac(Frame.parse(caught.frame).src)} " if caught.ethernet else ""
+            text += f"ifindex {caught.ifindex} {source}"
+            if "q" not in self._flags:
+                length = _COOKED_HEADER_LEN + len(caught.packet)
+                text += f"{self._printer.link_type(caught.ethertype)}, length {length}: "
+        if caught.ethernet:
+            return text + self._printer.payload(caught.frame)
+        return text + self._printer.line(caught.frame, ethernet=False).removeprefix("ip: ")
 
     def _print(self, caught: _Caught, number: int, *, is_any: bool) -> None:
         at, flags, size = self._epoch + caught.at, self._flags, self._snapshot
+        data = self._cooked(caught) if is_any else caught.frame
         if self._file is not None:
-            data = self._cooked(caught) if is_any else caught.frame
             seconds, rest = divmod(round(at * 1_000_000), 1_000_000)
             lengths = (min(len(data), size), len(data))
             self._write(struct.pack("<IIII", seconds, rest, *lengths) + data[:size])
             return
-        text = self._printer.line(caught.frame, ethernet=caught.ethernet)
         if is_any:
-            text = f"{caught.device:5} {_PACKET_KINDS[caught.kind]:3} {text}"
+            text = self._cooked_line(caught)
+        else:
+            text = self._printer.line(caught.frame, ethernet=caught.ethernet)
         self._ctx.out(f"{f'{number:5}  ' if '#' in flags else ''}{self._stamp(at)}{text}\n")
-        start = 0 if "xx" in flags or not caught.ethernet else HEADER_LEN
-        dumped = caught.frame[start:size]
+        start = 0 if "xx" in flags else len(data) - len(caught.packet)
+        dumped = data[start:size]
         if "X" in flags or "x" in flags:
             self._ctx.out(f"{packet_text.hex_of(dumped, with_text='X' in flags)}\n")
         elif "A" in flags:
