@@ -74,6 +74,8 @@ class Kernel:
         self.timers = Timers(self.wake)
         self.flows = FlowCache(self)
         self.generation = 0
+        # Called after every change of the configuration (``ip monitor``).
+        self.watchers: list[Callable[[], None]] = []
         # Each is called once, when the generation changes next.
         self.on_next_change: list[Callable[[], None]] = []
         self.tracer: TraceBuffer | None = None
@@ -207,6 +209,8 @@ class Kernel:
     def invalidate_flows(self) -> None:
         """Something a cached flow depends on changed."""
         self.generation += 1
+        for watcher in self.watchers:
+            watcher()
         while self.on_next_change:
             self.on_next_change.pop()()
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import ZERO_MAC
 from podwire.emulator.net.stack.devices.bridge import MAX_PORTS, Bridge
-from podwire.emulator.net.stack.devices.fdb import AGEING_S, FdbEntry
+from podwire.emulator.net.stack.devices.fdb import AGEING_S, MAX_REMOTES, FdbEntry
 from podwire.emulator.net.stack.devices.plain import Dummy, Loopback, Veth
 from podwire.emulator.net.stack.devices.tap import Tap
 from podwire.emulator.net.stack.devices.tunnel import Ipip, Vxlan
@@ -115,6 +115,8 @@ class Links:
                     device.peer_set(ip, peer_mac)
             case _:
                 raise UsageError("Error: Unknown device type.")
+        if isinstance(device, Vxlan) and device.lower and mtu is not None:
+            mtu = min(mtu, device.mtu_limit())
         self._register(device, mtu, attrs)
         if isinstance(device, Vxlan):
             self._ns.vteps[device.port, device.vni] = device
@@ -229,9 +231,10 @@ class Links:
         )
         if lower:
             # vxlan_config_apply: the lower device's MTU less the headers.
-            device.mtu = self.get(lower).mtu - 50
+            device.mtu = device.mtu_limit()
         remote = _int(attrs, "remote", 0)
         if remote:
+            device.remote = remote
             device.fdb.entries[ZERO_MAC] = FdbEntry(ZERO_MAC, dst=remote, permanent=True)
         return device
 
@@ -323,6 +326,8 @@ class Links:
             raise UsageError("Error: mtu less than device minimum.")
         if mtu > device.max_mtu:
             raise UsageError("Error: mtu greater than device maximum.")
+        if isinstance(device, Vxlan) and mtu != device.mtu and mtu > device.mtu_limit():
+            raise UsageError(INVALID)
 
     def _set_mac(self, device: Device, mac: bytes) -> None:
         if not device.ethernet or device.kind == "lo":
@@ -438,15 +443,32 @@ class Links:
         fdb.entries[mac] = entry
         self._ns.kernel.invalidate_flows()
 
-    def fdb_del(self, dev: str, mac: bytes) -> None:
-        """``bridge fdb del``."""
+    def fdb_append(self, dev: str, mac: bytes, dst: int | None) -> None:
+        """``bridge fdb append``: add a VTEP to the flood list of a zero or multicast address."""
+        device = self.get(dev)
+        entry = device.fdb.entries.get(mac) if isinstance(device, Vxlan) else None
+        if entry is None or dst is None:
+            self.fdb_replace(dev, mac, dst, exclusive=False)
+        elif (mac == ZERO_MAC or mac[0] & 1) and dst != entry.dst and dst not in entry.more:
+            if len(entry.more) + 1 >= MAX_REMOTES:
+                raise UsageError("RTNETLINK answers: No buffer space available")
+            entry.more += (dst,)
+            self._ns.kernel.invalidate_flows()
+
+    def fdb_del(self, dev: str, mac: bytes, dst: int | None = None) -> None:
+        """``bridge fdb del``; with ``dst`` only that VTEP of the entry."""
         device = self.get(dev)
         fdb = device.fdb if isinstance(device, Vxlan) else None
         if fdb is None and device.master is not None:
             fdb = device.master.fdb
         if fdb is None or mac not in fdb.entries:
             raise UsageError(NO_ENTRY)
-        del fdb.entries[mac]
+        entry = fdb.entries[mac]
+        kept = [each for each in (entry.dst, *entry.more) if dst not in (None, each)]
+        if kept:
+            entry.dst, entry.more = kept[0], tuple(kept[1:])
+        else:
+            del fdb.entries[mac]
         self._ns.kernel.invalidate_flows()
 
     def fdb_dump(self) -> tuple[FdbInfo, ...]:
@@ -459,11 +481,12 @@ class Links:
                     (
                         device.index,
                         FdbInfo(
-                            *(e.mac, device.name, e.dst, "", e.permanent, True),
+                            *(e.mac, device.name, dst, "", e.permanent, True),
                             age_s=now - e.updated_at,
                         ),
                     )
                     for e in device.fdb.entries.values()
+                    for dst in (e.dst, *e.more)
                 ]
             elif isinstance(device, Bridge):
                 rows += [
@@ -471,6 +494,7 @@ class Links:
                         e.port.index,
                         FdbInfo(
                             *(e.mac, e.port.name, None, device.name, e.permanent, False),
+                            static=e.static,
                             age_s=now - e.updated_at,
                         ),
                     )

@@ -44,6 +44,7 @@ class LinkInfo:
     master: str = ""
     hairpin: bool = False
     noarp: bool = False
+    promisc: bool = False
     link_index: int = 0
     link_name: str = ""
     link_netnsid: int = -1
@@ -99,3 +100,4 @@ class FdbInfo:
     permanent: bool = False
     self_: bool = False
     age_s: float = 0.0
+    static: bool = False

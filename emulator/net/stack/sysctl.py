@@ -103,16 +103,13 @@ NEIGH: Final = {
 # Settings that can be read but not changed; those of devices by their last word.
 NOT_EMULATED: Final = frozenset(
     {
-        "accept_redirects",
         "accept_source_route",
         "net.ipv4.conf.all.medium_id",
         "net.ipv4.ip_default_ttl",
         "net.ipv4.tcp_syncookies",
         conntrack.TCP_BE_LIBERAL,
         "secure_redirects",
-        "send_redirects",
         "shared_media",
-        "src_valid_mark",
         "unres_qlen_bytes",
     }
 )
@@ -164,6 +161,7 @@ class Sysctl(dict[str, int]):
             # A change applies to every device (inet_forward_change).
             for each in [each for each in self if each.endswith(".forwarding")]:
                 self.pop(each)
+            super().__setitem__("net.ipv4.conf.all.accept_redirects", int(not value))
         super().__setitem__(name, value)
         _apply(self._ns.sockets.settings, name, value)
         self.has_arp_settings |= name.endswith((".proxy_arp", ".proxy_arp_pvlan", ".arp_accept"))

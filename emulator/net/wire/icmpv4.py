@@ -112,6 +112,11 @@ def seq_of(data: bytes, at: int) -> int:
     return data[at + 6] << 8 | data[at + 7]
 
 
+def gateway_of(data: bytes, at: int) -> int:
+    """Return the new gateway of the redirect at ``data[at]``."""
+    return int.from_bytes(data[at + 4 : at + 8], "big")
+
+
 def next_hop_mtu(data: bytes, at: int) -> int | None:
     """Return the MTU in a fragmentation-needed error at ``data[at]``; None for other messages."""
     if data[at] != UNREACHABLE or data[at + 1] != FRAG_NEEDED:

@@ -196,7 +196,9 @@ class Dataplane:
                 )
         link = ns.link(tunnel.name)
         if link.mtu != tunnel.mtu:
-            ns.link_set(tunnel.name, mtu=tunnel.mtu)
+            # Like felix, go on with the old MTU if the lower device cannot carry the new one.
+            with contextlib.suppress(UsageError):
+                ns.link_set(tunnel.name, mtu=tunnel.mtu)
         self._sync_address(tunnel.name, tunnel.address)
         if not link.up:
             ns.link_set(tunnel.name, up=True)

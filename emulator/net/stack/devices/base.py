@@ -55,6 +55,7 @@ class Device:
         self.txqlen = 1000
         self.master: Bridge | None = None
         self.hairpin = False
+        self.promisc = False
         self.rx = Counter()
         self.tx = Counter()
         self.rx_dropped = 0
@@ -72,6 +73,11 @@ class Device:
     def carrier(self) -> bool:
         """LOWER_UP: the link to the other end works."""
         return self.up
+
+    def set_promisc(self, is_on: bool) -> None:
+        """Set promiscuous mode, in which a bridge's taps also get the frames that it forwards."""
+        self.promisc = is_on
+        self.ns.kernel.invalidate_flows()
 
     def on_change(self) -> None:
         """Up, down, MTU or master changed; devices that depend on others override it."""
@@ -104,6 +110,7 @@ class Device:
             "txqlen": self.txqlen,
             "master": self.master.name if self.master is not None else "",
             "hairpin": self.hairpin,
+            "promisc": self.promisc,
             "noarp": not self.arp,
             "rx_packets": self.rx.packets,
             "rx_bytes": self.rx.bytes,

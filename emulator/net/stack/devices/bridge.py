@@ -169,6 +169,8 @@ class Bridge(Device):
                     self._pass_up(skb)
                 return
             out = entry.port
+            if self.promisc and port is not None:
+                self._tap(skb, False)
             if skb.trace is not None:
                 self.trace(skb, "fdb", f"{self.name}: {dst.hex(':')} is behind {out.name}")
             if self._may_send(port, out):

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 # by default (fdb_max_learned, vxlan maxaddr).  Weave's bridge learns every pod of the cluster: up
 # to 110 on each of 200 nodes.
 MAX_LEARNED: Final = 65536
+# VTEPs of one flood list, one for each node; Linux has no limit.
+MAX_REMOTES: Final = 4096
 AGEING_S: Final = 300  # BR_DEFAULT_AGEING_TIME, and vxlan's FDB_AGE_DEFAULT
 
 
@@ -23,7 +25,7 @@ class FdbEntry:
     ``local`` marks a bridge's own addresses, ``permanent`` entries set by hand.
     """
 
-    __slots__ = ("dst", "local", "mac", "permanent", "port", "updated_at")
+    __slots__ = ("dst", "local", "mac", "more", "permanent", "port", "static", "updated_at")
 
     def __init__(
         self,
@@ -38,6 +40,9 @@ class FdbEntry:
         self.mac = mac
         self.port = port
         self.dst = dst
+        # Further VTEPs of a flood list.
+        self.more: tuple[int, ...] = ()
+        self.static = False
         self.permanent = permanent
         self.local = local
         self.updated_at = now

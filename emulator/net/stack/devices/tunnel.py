@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 # udp_flow_src_port with no range given takes net.ipv4.ip_local_port_range.
 DEFAULT_SOURCE_PORTS: Final = (32768, 60999)
+OVERHEAD: Final = 50  # VXLAN_HEADROOM
 # How deep tunnels may be nested (XMIT_RECURSION_LIMIT of net/core/dev.h).
 MAX_NESTED: Final = 8
 
@@ -70,6 +71,7 @@ class Vxlan(Device):
         super().__init__(ns, name, mac)
         self.vni = vni
         self.local = local
+        self.remote = 0
         self.lower = lower
         self.port = port
         self.learning = learning
@@ -93,6 +95,8 @@ class Vxlan(Device):
         fields |= {
             "vni": self.vni,
             "local": self.local,
+            "remote": self.remote,
+            "ttl": self.ttl,
             "dev": self.lower,
             "port": self.port,
             "learning": self.learning,
@@ -100,6 +104,11 @@ class Vxlan(Device):
             "ageing_s": int(self.fdb.ageing_s),
         }
         return fields
+
+    def mtu_limit(self) -> int:
+        """The largest MTU that the lower device can carry."""
+        lower = self.link_ns.devices.get(self.lower)
+        return self.max_mtu if lower is None else lower.mtu - OVERHEAD
 
     def _source_port(self, skb: Skb) -> int:
         low, high = self.srcport if self.srcport[1] else DEFAULT_SOURCE_PORTS
@@ -113,25 +122,31 @@ class Vxlan(Device):
                 DropReason.FDB_MISS,
                 f"bridge fdb of {self.name}: no entry for {format_mac(skb.dst)}",
             )
+        for remote in entry.more:
+            if (drop := self._send_to(skb.copy(), remote)) is not None:
+                self._count_tx_drop(skb, drop)
+        return self._send_to(skb, entry.dst)
+
+    def _send_to(self, skb: Skb, remote: int) -> Drop | None:
         if skb.trace is not None:
-            detail = f"{self.name}: {format_mac(skb.dst)} is at {format_ip(entry.dst)}"
+            detail = f"{self.name}: {format_mac(skb.dst)} is at {format_ip(remote)}"
             self.trace(skb, "fdb", detail)
         ns = self.link_ns
-        src = self.local or ns.source_address(entry.dst)
+        src = self.local or ns.source_address(remote)
         if src is None:
-            return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(entry.dst)}")
+            return Drop(DropReason.NO_ROUTE, f"{self.name}: no route to {format_ip(remote)}")
         payload = self._header + skb.frame()
         total = ipv4.HEADER_LEN + udp.HEADER_LEN + len(payload)
         if total > ipv4.MAX_LENGTH:
             return Drop(DropReason.TOO_BIG, f"{self.name}: outer packet of {total} bytes")
         self._ident = (self._ident + 1) & 0xFFFF
         sport, ttl = self._source_port(skb), self.ttl or ipv4.DEFAULT_TTL
-        datagram = udp.build(src, entry.dst, sport, self.port, payload, with_checksum=False)
-        data = ipv4.build(src, entry.dst, udp.PROTO, datagram, ttl=ttl, ident=self._ident)
+        datagram = udp.build(src, remote, sport, self.port, payload, with_checksum=False)
+        data = ipv4.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self._ident)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace
         if skb.trace is not None:
-            detail = f"{self.name}: vni {self.vni} to {format_ip(entry.dst)} port {self.port}"
+            detail = f"{self.name}: vni {self.vni} to {format_ip(remote)} port {self.port}"
             skb.trace.step(self.ns.name, "encap", detail, packet)
         return _send_outer(self, packet)
 

@@ -14,6 +14,9 @@ from podwire.emulator.net.wire import icmpv4, ipv4, tcp
 from podwire.emulator.net.wire.checksum import checksum
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.net.stack.ip.redirects import Redirects
     from podwire.emulator.net.stack.netns import NetNs
 
 # All errors of a host: net.ipv4.icmp_msgs_per_sec and icmp_msgs_burst.
@@ -67,6 +70,17 @@ class IcmpLayer:
         self.sent: dict[int, int] = defaultdict(int)
         self._peers: dict[int, TokenBucket] = {}
         self._path_mtus: dict[int, tuple[int, float]] = {}
+        self.redirects: Redirects | None = None
+        # Called with each redirect and the packet that it quotes; sockets do not get redirects.
+        self.redirect_listeners: list[Callable[[Packet, Packet], None]] = []
+
+    def use_redirects(self) -> Redirects:
+        """The state of redirects, created on first use."""
+        if self.redirects is None:
+            from podwire.emulator.net.stack.ip.redirects import Redirects
+
+            self.redirects = Redirects(self._ns)
+        return self.redirects
 
     # -- in --------------------------------------------------------------------------------------
 
@@ -89,6 +103,12 @@ class IcmpLayer:
             if packet.trace is not None:
                 packet.trace.step(ns.name, "deliver", "ICMP echo reply", packet)
             ns.delivery.icmp_echo_reply(packet)
+            return None
+        if kind == icmpv4.REDIRECT:
+            if (quoted := packet.quoted()) is not None:
+                self.use_redirects().receive(packet, quoted)
+                for listener in self.redirect_listeners:
+                    listener(packet, quoted)
             return None
         if kind in icmpv4.ERROR_TYPES:
             if packet.trace is not None:
@@ -160,11 +180,14 @@ class IcmpLayer:
 
     def cached_destinations(self) -> list[int]:
         """The destinations for which a router's report is in force."""
-        return [dst for dst in list(self._path_mtus) if self.path_mtu(dst) is not None]
+        found = [dst for dst in list(self._path_mtus) if self.path_mtu(dst) is not None]
+        return sorted({*found, *(self.redirects.destinations() if self.redirects else ())})
 
     def flush_cache(self) -> None:
         """Forget what routers reported (``ip route flush cache``)."""
         self._path_mtus.clear()
+        if self.redirects is not None:
+            self.redirects.flush()
         self._ns.kernel.invalidate_flows()
 
     def path_mtu_expires_s(self, dst: int) -> int:
@@ -176,6 +199,17 @@ class IcmpLayer:
 
     def send_error(self, packet: Packet, reason: IcmpError, mtu: int = 0) -> bool:
         """Send an error to the source of ``packet``; False if that is not allowed (icmp_send)."""
+        if not self._may_answer(packet) or not self._allowed(packet.src, reason):
+            return False
+        kind, code = IPV4.icmp_errors[reason]
+        return self._send(packet, kind, code, mtu)
+
+    def send_redirect(self, packet: Packet, gateway: int) -> None:
+        """Tell the source of ``packet`` to use another gateway for its destination."""
+        if self._may_answer(packet):
+            self._send(packet, icmpv4.REDIRECT, icmpv4.HOST, gateway)
+
+    def _may_answer(self, packet: Packet) -> bool:
         ns = self._ns
         data = packet.data
         if packet.frag & ipv4.OFFSET_MASK:
@@ -191,15 +225,16 @@ class IcmpLayer:
             about = data[packet.header_len]
             if about not in icmpv4.QUERY_TYPES:
                 return False
-        if not self._allowed(src, reason):
-            return False
+        return True
+
+    def _send(self, packet: Packet, kind: int, code: int, rest: int) -> bool:
+        ns, data, src, dst = self._ns, packet.data, packet.src, packet.dst
         # An error about a packet to a local address comes from that address.
         source = dst if ns.is_local(dst) else ns.source_address(src)
         if source is None:
             return False
         quoted = data[: IPV4.max_error_length - IPV4.header_len - icmpv4.HEADER_LEN]
-        kind, code = IPV4.icmp_errors[reason]
-        message = icmpv4.error(kind, code, quoted, mtu=mtu).emit()
+        message = icmpv4.Icmp(kind, code, rest, quoted).emit()
         error = Packet(
             ipv4.build(
                 source,
@@ -210,7 +245,8 @@ class IcmpLayer:
                 tos=ipv4.tos_of(data) & _TOS_MASK | _ERROR_TOS,
             )
         )
-        error.trace = packet.trace
+        # A redirect does not end the packet's way, so it is no part of its trace.
+        error.trace = packet.trace if kind != icmpv4.REDIRECT else None
         self.sent[kind] += 1
         ns.ip.output_packet(error)
         return True

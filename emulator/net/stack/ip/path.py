@@ -267,6 +267,8 @@ class IpPath(ABC):
             ns.sockets.mib["IpFragFails"] += 1
             detail = f"{len(data)} bytes with DF, dev {out.name} has mtu {mtu}"
             return Drop(DropReason.TOO_BIG, detail, icmp=IcmpError.TOO_BIG, mtu=mtu)
+        if out is dev:
+            ns.icmp.use_redirects().send(packet, route)
         packet.replace(self._decrement_ttl(data))
         drop = self.hook(Hook.FORWARD, packet, dev.name, out.name)
         if drop is not None:
@@ -337,6 +339,9 @@ class IpPath(ABC):
                 self._loop_copy(packet)
             out.transmit(Skb.of(packet, group, out.mac))
             return None
+        redirects = self._ns.icmp.redirects
+        if redirects is not None and (found := redirects.find(packet.dst, route.gateway)):
+            nexthop = found.new
         # The device itself counts what it drops.
         self._ns.neigh.send(out, nexthop, packet)
         return None

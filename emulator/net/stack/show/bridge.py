@@ -29,17 +29,18 @@ def render_bridge_fdb(entries: Iterable[FdbInfo], *, dev: str = "", bridge: str 
         if entry.master:
             text += f"master {entry.master} "
         if entry.permanent:
-            text += "permanent"
+            text += "static" if entry.static else "permanent"
         lines.append(text + "\n")
     return "".join(lines)
 
 
-def render_bridge_link(links: Iterable[LinkInfo]) -> str:
+def render_bridge_link(links: Iterable[LinkInfo], *, details: bool = False) -> str:
     """``bridge link``: the ports of every bridge."""
     return "".join(
         f"{link.index}: {name_of(link)}: <{','.join(flags_of(link))}> mtu {link.mtu} "
         f"master {link.master} state {'forwarding' if link.running else 'disabled'} "
         "priority 32 cost 2 \n"
+        + (f"    hairpin {'on' if link.hairpin else 'off'} \n" if details else "")
         for link in links
         if link.master
     )

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 # Flag bits of linux/if.h in the order ifconfig names them.
 _FLAGS: Final = (
     *((0x1, "UP"), (0x2, "BROADCAST"), (0x8, "LOOPBACK"), (0x10, "POINTOPOINT")),
-    *((0x40, "RUNNING"), (0x80, "NOARP"), (0x1000, "MULTICAST")),
+    *((0x40, "RUNNING"), (0x80, "NOARP"), (0x100, "PROMISC"), (0x1000, "MULTICAST")),
 )
 _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
 _TYPES: Final = {
@@ -33,6 +33,8 @@ def _bits(link: LinkInfo) -> int:
             bits |= 0x1000
     if link.noarp and link.kind != "lo":
         bits |= 0x80
+    if link.promisc:
+        bits |= 0x100
     if link.up:
         bits |= 0x1
         if link.running:

@@ -31,6 +31,8 @@ def flags_of(link: LinkInfo) -> list[str]:
             flags.append("MULTICAST")
     if link.noarp and link.kind != "lo":
         flags.append("NOARP")
+    if link.promisc:
+        flags.append("PROMISC")
     if link.up:
         flags.append("UP")
     if link.up and link.running:
@@ -80,6 +82,8 @@ def _details(link: LinkInfo) -> str:
     """What ``-d`` adds of the device's kind."""
     if link.kind == "vxlan":
         text = f"    vxlan id {link.vni} "
+        if link.remote:
+            text += f"remote {format_ip(link.remote)} "
         if link.local:
             text += f"local {format_ip(link.local)} "
         if link.dev:
@@ -87,7 +91,10 @@ def _details(link: LinkInfo) -> str:
         text += f"srcport {link.srcport[0]} {link.srcport[1]} dstport {link.port} "
         if not link.learning:
             text += "nolearning "
-        return text + f"ttl auto ageing {link.ageing_s} udpcsum noudp6zerocsumtx noudp6zerocsumrx "
+        return text + (
+            f"ttl {link.ttl or 'auto'} ageing {link.ageing_s} "
+            "udpcsum noudp6zerocsumtx noudp6zerocsumrx "
+        )
     if link.kind == "ipip":
         # tunl0, the fallback device, takes any inner protocol.
         carries = "ipip" if link.local or link.remote else "any"
@@ -148,13 +155,34 @@ def render_ip_link(
     out = []
     for link in links:
         lines = [_head(link, mode=True), _address_line(link, style)]
-        if details and (extra := _details(link)):
-            lines[1] += " promiscuity 0 "
-            lines.append(extra)
+        if details:
+            lines = _with_details(lines, link)
         if statistics:
             lines += _statistics(link)
         out.append(_joined(lines, oneline))
     return "".join(out)
+
+
+def _with_details(lines: list[str], link: LinkInfo) -> list[str]:
+    # A bridge puts its ports into promiscuous mode.
+    lines[-1] += f" promiscuity {link.promisc + bool(link.master)} "
+    if extra := _details(link):
+        lines.append(extra)
+    if link.master:
+        state = "forwarding" if link.running else "disabled"
+        lines.append(f"    bridge_slave state {state} hairpin {'on' if link.hairpin else 'off'} ")
+    return lines
+
+
+def render_link_event(link: LinkInfo) -> str:
+    """A device as ``ip monitor`` prints it."""
+    head = _head(link, mode=False).partition("qlen ")[0]
+    return f"{head}\n{_address_line(link, 'current')}\n"
+
+
+def render_address_event(addr: AddrInfo) -> str:
+    """An address as ``ip monitor`` prints it."""
+    return f"{addr.index}: {addr.dev}    {_inet(addr)}\n{_LIFETIME}\n"
 
 
 def _joined(lines: list[str], oneline: bool) -> str:
@@ -180,6 +208,7 @@ def render_ip_addr(
     *,
     style: Style = "current",
     statistics: bool = False,
+    details: bool = False,
     inet_only: bool = False,
 ) -> str:
     """``ip addr [show]``; with ``inet_only`` as ``ip -4 addr``: no devices without an address."""
@@ -194,6 +223,8 @@ def render_ip_addr(
         lines = [_head(link, mode=False)]
         if not inet_only:
             lines.append(_address_line(link, style))
+        if details:
+            lines = _with_details(lines, link)
         for addr in held:
             lines += [f"    {_inet(addr)}", _LIFETIME]
         if statistics:

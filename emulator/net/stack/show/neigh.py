@@ -18,11 +18,14 @@ _HIDDEN: Final = (NeighState.NOARP, NeighState.NONE)
 _UNKNOWN: Final = (NeighState.INCOMPLETE, NeighState.FAILED)
 
 
-def render_ip_neigh(neighs: Iterable[NeighInfo], *, dev: str = "") -> str:
-    """``ip neigh [show [dev DEV]]`` without NOARP and NONE; a device filter is not repeated."""
+def render_ip_neigh(neighs: Iterable[NeighInfo], *, dev: str = "", everything: bool = False) -> str:
+    """``ip neigh [show [dev DEV]]``; a device filter is not repeated.
+
+    Only ``everything`` includes NOARP and NONE.
+    """
     lines = []
     for neigh in neighs:
-        if neigh.state in _HIDDEN or (dev and neigh.dev != dev):
+        if (neigh.state in _HIDDEN and not everything) or (dev and neigh.dev != dev):
             continue
         text = f"{format_ip(neigh.ip)} "
         if not dev:

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     from podwire.emulator.net.stack.ip.fib import NextHop, Route
+    from podwire.emulator.net.stack.ip.redirects import Redirect
     from podwire.emulator.net.stack.netns import NetNs
 
     Style = Literal["current", "legacy"]
@@ -140,9 +141,11 @@ def route_get_fields(
     chosen = ns.preferred_source(route, dst) if src is None else None
     # Without rules Linux keeps local and main in one trie, and reports main.
     has_rules = ns.policy is not None and ns.policy.has_custom_rules
+    redirect = _redirect(ns, route, dst)
+    gateway = route.gateway if redirect is None else redirect.new
     fields: dict[str, str | int] = {
         "from": "" if src is None else format_ip(src),
-        "via": "" if route.gateway is None else format_ip(route.gateway),
+        "via": "" if gateway is None else format_ip(gateway),
         "dev": "lo" if route.type is RouteType.LOCAL else route.dev,
         "table": route.table if has_rules and route.table != "main" else "",
         "src": "" if chosen is None else format_ip(chosen),
@@ -151,8 +154,14 @@ def route_get_fields(
     return {key: value for key, value in fields.items() if value}
 
 
-def cache_flags(route: Route) -> list[str]:
+def _redirect(ns: NetNs, route: Route, dst: int) -> Redirect | None:
+    return ns.icmp.redirects.find(dst, route.gateway) if ns.icmp.redirects else None
+
+
+def cache_flags(ns: NetNs, route: Route, dst: int) -> list[str]:
     """The flags that ``ip route get`` prints after ``cache``."""
+    if _redirect(ns, route, dst) is not None:
+        return ["redirected"]
     return {RouteType.LOCAL: ["local"], RouteType.BROADCAST: ["local", "brd"]}.get(route.type, [])
 
 
@@ -178,9 +187,11 @@ def render_route_get(
         text += f"{pad}{key} {hex(mark) if key == 'mark' and mark >= 16 else value} "
     if style == "current" and not iif:
         text += "uid 0 "
-    flags = cache_flags(route)
+    flags = cache_flags(ns, route, dst)
     cache = f"    cache <{','.join(flags)}> " if flags else "    cache "
     mtu = ns.path_mtu(dst)
+    if mtu is None and (redirect := _redirect(ns, route, dst)) is not None:
+        cache += f"expires {int(redirect.expires_at - ns.kernel.clock())}sec "
     if mtu is not None:
         cache += f"expires {ns.icmp.path_mtu_expires_s(dst)}sec mtu {mtu} "
     elif route.mtu:

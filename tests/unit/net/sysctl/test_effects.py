@@ -12,6 +12,7 @@ import pytest
 
 from podwire.emulator.net.addr import BROADCAST_MAC, Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip.fib import NextHop, Route
+from podwire.emulator.net.stack.ip.rules import Rule
 from podwire.emulator.net.stack.skb import Skb
 from podwire.emulator.net.stack.sock.credentials import Credentials, check_bind, check_ping
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -38,6 +39,7 @@ class Lab:
         self.net = Segment(1)
         self.kernel = self.net.kernels[0]
         self.ns = self.kernel.root
+        self.ns.sysctl["net.ipv4.conf.all.accept_redirects"] = 1
         self.a, self.c = self.kernel.netns_add("a"), self.kernel.netns_add("c")
         for host, dev, ip, gateway in ((self.a, "e1", A, NEAR), (self.c, "f1", C, FAR)):
             host.link_add("eth0", "veth", peer=dev, peer_ns=self.ns)
@@ -277,9 +279,33 @@ def answers_broadcast(lab: Lab) -> bool:
     return lab.net.ping(lab.a, "10.71.1.255") is not None
 
 
+def redirected(lab: Lab, setting: str, is_sender: bool) -> bool:
+    """Whether a host learns a better gateway; both ``all`` and the device's setting count."""
+    router, host = (lab.ns, lab.a) if is_sender else (lab.a, lab.ns)
+    names = [f"net.ipv4.conf.{dev}.{setting}" for dev in ("all", "e1")]
+    if is_sender and any(read_sysctl(lab.ns, name) == "0" for name in names):
+        for name in names:
+            write_sysctl(lab.ns, name, "0")
+    write_sysctl(router, "net.ipv4.ip_forward", "1")
+    target = Prefix.parse("10.99.0.1/32")
+    router.route_add(Route(target, gateway=parse_ip(ABSENT)))
+    host.route_add(Route(target, gateway=parse_ip(NEAR if is_sender else A)))
+    lab.net.ping(host, "10.99.0.1")
+    return bool(host.icmp.cached_destinations())
+
+
+def marked_source_is_valid(lab: Lab) -> bool:
+    lab.set("conf.e1.rp_filter", "1")
+    lab.ns.netfilter.restore("*mangle\n-A PREROUTING -j MARK --set-mark 1\nCOMMIT\n")
+    lab.ns.route_add(Route(Prefix(0, 0), dev="e1", table="7"))
+    lab.ns.routing_policy().add(Rule(10, mark=1, mask=1, table="7"))
+    return lab.delivers(C, NEAR)
+
+
 # By the last word of the name: a value, an experiment, and its result before and after the change.
 EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "accept_local": ("1", lambda lab: lab.delivers(FAR, NEAR), False, True),
+    "accept_redirects": ("0", lambda lab: redirected(lab, "accept_redirects", False), True, False),
     "arp_accept": ("1", learns_gratuitous, False, True),
     "arp_announce": ("2", announced, FAR, NEAR),
     "arp_filter": ("1", lambda lab: len(lab.ask(NEAR, sender=C)), 1, 0),
@@ -334,7 +360,9 @@ EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "retrans_time_ms": ("500", unanswered, [0, 1, 2], [0, 0.5, 1]),
     "route_localnet": ("1", lambda lab: lab.delivers(A, "127.0.0.1"), False, True),
     "rp_filter": ("1", lambda lab: lab.delivers(C, NEAR), True, False),
+    "send_redirects": ("0", lambda lab: redirected(lab, "send_redirects", True), True, False),
     "somaxconn": ("2", accepted, 5, 3),
+    "src_valid_mark": ("1", marked_source_is_valid, False, True),
     "tcp_fin_timeout": ("5", late_fin_is_reset, False, True),
     "tcp_keepalive_intvl": ("10", keepalives, (7200, 75, 9), (7200, 10, 9)),
     "tcp_keepalive_probes": ("2", keepalives, (7200, 75, 9), (7200, 75, 2)),

@@ -55,7 +55,7 @@ ANY_OPERAND = {
     "realpath", "tee", "touch", "watch", "wget", "which", "vi", "vim", "nano", "ssh",
 }  # fmt: skip
 # Commands that still skip words.  This list may only shrink.
-SKIPS_WORDS = {"arp", "bridge", "ifconfig", "ip", "route"}
+SKIPS_WORDS: set[str] = set()
 
 
 async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:

@@ -2,109 +2,177 @@
 
 from __future__ import annotations
 
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import Prefix, parse_ip
+from fnmatch import fnmatchcase
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.addr import Prefix, is_loopback
 from podwire.emulator.net.stack.show.link import (
     render_ip_addr,
     render_ip_addr_brief,
     render_ip_addr_oneline,
 )
-from podwire.emulator.userland.shell.commands.ip import busybox
+from podwire.emulator.userland.shell.commands.ip import busybox, json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
     Request,
-    check_shown_device,
+    garbage,
     is_verb,
     next_word,
-    split_device,
+    not_emulated,
+    parse_address,
+    parse_network,
+    parse_prefix,
+    parse_scope,
+    print_json,
     style_of,
     unknown_verb,
 )
-from podwire.emulator.userland.shell.context import whole_number
+from podwire.emulator.userland.shell.commands.ip.link import select_links
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.records import AddrInfo, LinkInfo
+
+# Flags that no emulated address has.
+_ABSENT_FLAGS: Final = ("dynamic", "tentative", "deprecated", "dadfailed", "noprefixroute")
+_NOT_EMULATED: Final = (
+    "peer",
+    "remote",
+    "anycast",
+    "metric",
+    "noprefixroute",
+    "nodad",
+    "home",
+    "autojoin",
+)
 
 
 def address(request: Request) -> None:
-    """show, add, delete, flush."""
+    """show, add, replace, delete, flush."""
     verb = request.verb
     if is_verb(verb, "show", "list", "lst"):
-        dev, rest = split_device(request)
-        if not dev and rest and rest[0] not in ("up", "type", "scope", "to", "master"):
-            dev = rest[0]
-        if dev:
-            check_shown_device(request.ns, dev)
-        request.ctx.out(_addresses(request, dev))
-    elif is_verb(verb, "add", "replace", "change"):
-        _address_change(request, remove=False)
-    elif is_verb(verb, "delete"):
-        _address_change(request, remove=True)
+        _show(request)
+    elif is_verb(verb, "add", "replace", "change", "delete"):
+        _change(request)
     elif is_verb(verb, "flush"):
-        dev, rest = split_device(request)
-        dev = dev or (rest[0] if rest else "")
-        if not dev:
+        if not request.words:
             raise CommandError("Flush requires arguments.")
-        for each in [a for a in request.ns.addrs() if a.dev == check_shown_device(request.ns, dev)]:
-            request.ns.addr_del(dev, each.ip, each.length)
+        for each in reversed(_select(request)[1]):
+            request.ns.addr_del(each.dev, each.ip, each.length)
     else:
         raise unknown_verb(request, "address")
 
 
-def _addresses(request: Request, dev: str) -> str:
-    ns, options = request.ns, request.options
-    if options.family == "inet6":
-        return ""
-    links = [link for link in ns.links() if not dev or link.name == dev]
-    addrs = [each for each in ns.addrs() if not dev or each.dev == dev]
-    if request.ctx.style == "busybox":
-        return busybox.render_links(links, addrs)
-    if options.brief:
-        return render_ip_addr_brief(links, addrs)
-    if options.oneline:
-        return render_ip_addr_oneline(addrs)
-    return render_ip_addr(
-        links,
-        addrs,
-        style=style_of(request.ctx),
-        statistics=options.statistics,
-        inet_only=options.family == "inet",
-    )
-
-
-def _address_change(request: Request, *, remove: bool) -> None:
-    words = list(request.words)
-    dev = text = ""
-    scope = "global"
-    broadcast: int | None = None
-    plus = False
+def _select(request: Request) -> tuple[list[LinkInfo], list[AddrInfo]]:
+    """The selected addresses, and the devices to show them under."""
+    words, family = list(request.words), request.options.family
+    addrs = [] if family in ("inet6", "link") else list(request.ns.addrs())
+    of_links: list[str] = []
     while words:
         word = words.pop(0)
-        match word:
-            case "dev":
-                dev = next_word(words, word)
-            case "scope":
-                scope = next_word(words, word)
-            case "brd" | "broadcast":
-                value = next_word(words, word)
-                plus = value == "+"
-                broadcast = None if plus else parse_ip(value)
-            case "noprefixroute" | "label" | "local":
-                if word == "local":
-                    text = next_word(words, word)
-            case _:
-                text = word
-    if not dev:
-        raise CommandError('Not enough information: "dev" argument is required.')
-    if not text:
-        raise CommandError("RTNETLINK answers: Invalid argument", 2)
-    ip_text, _, length_text = text.partition("/")
-    try:
-        address, length = parse_ip(ip_text), whole_number(length_text or "32")
-    except UsageError:
-        length = None
-    if length is None or length > 32:
-        raise CommandError(f'Error: any valid prefix is expected rather than "{text}".', 1)
-    if plus:
-        broadcast = Prefix.of(address, length).broadcast
-    if remove:
-        request.ns.addr_del(dev, address, length)
+        if word == "to":
+            prefix = parse_network(next_word(words, word))
+            addrs, family = [each for each in addrs if each.ip in prefix], family or "inet"
+        elif word == "scope":
+            if (value := next_word(words, word)) != "all":
+                scope = parse_scope(value)
+                addrs = [each for each in addrs if each.scope == scope]
+        elif word == "label":
+            pattern = next_word(words, word)
+            addrs = [each for each in addrs if fnmatchcase(each.dev, pattern)]
+        elif word in ("primary", "secondary"):
+            addrs = [each for each in addrs if each.secondary == (word == "secondary")]
+        elif word in _ABSENT_FLAGS:
+            addrs = []
+        elif word in ("dev", "type", "master"):
+            of_links += [word, next_word(words, word)]
+        elif word != "permanent":  # which every address is
+            of_links.append(word)
+    links = select_links(request.ns, of_links)
+    names = {link.name for link in links}
+    addrs = [each for each in addrs if each.dev in names]
+    # A device whose addresses are all filtered out is not shown.
+    shown = {each.dev for each in addrs}
+    if family == "link":
+        shown = names
+    elif not family:
+        shown |= names - {each.dev for each in request.ns.addrs()}
+    return [link for link in links if link.name in shown], addrs
+
+
+def _show(request: Request) -> None:
+    (links, addrs), options = _select(request), request.options
+    inet_only = options.family == "inet" or "to" in request.words
+    if options.json:
+        items = [
+            json_output.link(
+                link,
+                mode=False,
+                statistics=options.statistics,
+                details=options.details,
+                hardware=not inet_only,
+            )
+            | {"addr_info": [json_output.address(each) for each in addrs if each.dev == link.name]}
+            for link in links
+        ]
+        print_json(request, map(json_output.brief, items) if options.brief else items)
+    elif options.oneline and not options.brief:
+        request.ctx.out(render_ip_addr_oneline(addrs))
+    elif request.ctx.style == "busybox":
+        request.ctx.out(busybox.render_links(links, addrs))
+    elif options.brief:
+        request.ctx.out(render_ip_addr_brief(links, addrs))
     else:
-        request.ns.addr_add(dev, address, length, scope=scope, broadcast=broadcast)
+        style = style_of(request.ctx)
+        request.ctx.out(
+            render_ip_addr(
+                links,
+                addrs,
+                style=style,
+                statistics=options.statistics,
+                details=options.details,
+                inet_only=inet_only,
+            )
+        )
+
+
+def _parse_change(words: list[str]) -> dict[str, str]:
+    given: dict[str, str] = {}
+    while words:
+        word = words.pop(0)
+        if word in ("dev", "scope", "label", "brd", "broadcast"):
+            given["brd" if word == "broadcast" else word] = next_word(words, word)
+        elif word in ("valid_lft", "preferred_lft"):
+            if next_word(words, word) != "forever":
+                raise not_emulated("an address with a lifetime")
+        elif word in _NOT_EMULATED:
+            raise not_emulated(f'"{word}"')
+        elif "local" in given:
+            raise garbage(word, "local")
+        else:
+            given["local"] = next_word(words, word) if word == "local" else word
+    if "dev" not in given:
+        raise CommandError('Not enough information: "dev" argument is required.')
+    if "local" not in given:
+        raise CommandError("RTNETLINK answers: Invalid argument", 2)
+    if given.get("label", given["dev"]) != given["dev"]:
+        raise not_emulated("an address label")
+    return given
+
+
+def _change(request: Request) -> None:
+    given, ns = _parse_change(list(request.words)), request.ns
+    dev, (ip, length) = given["dev"], parse_prefix(given["local"])
+    scope = parse_scope(given.get("scope", "host" if is_loopback(ip) else "global"))
+    broadcast = None
+    if given.get("brd") in ("+", "-"):
+        subnet = Prefix.of(ip, length)
+        if length <= 30:
+            broadcast = subnet.broadcast if given["brd"] == "+" else subnet.network
+    elif "brd" in given:
+        broadcast = parse_address(given["brd"])
+    lengths = [each.length for each in ns.addressing.of(dev) if each.ip == ip]
+    if is_verb(request.verb, "delete"):
+        ns.addr_del(dev, ip, lengths[0] if lengths and "/" not in given["local"] else length)
+    elif is_verb(request.verb, "add") or length not in lengths:
+        # Replacing an address that exists changes only its lifetimes.
+        ns.addr_add(dev, ip, length, scope=scope, broadcast=broadcast)

@@ -38,6 +38,11 @@ def render_links(links: Iterable[LinkInfo], addrs: Iterable[AddrInfo] | None = N
     return "".join(lines)
 
 
+def one_line(text: str, is_wanted: bool) -> str:
+    """Apply ``-o``."""
+    return text.replace("\n ", "\\ ") if is_wanted else text
+
+
 def _hardware(link: LinkInfo) -> str:
     if link.kind == "lo":
         return "    link/loopback 00:00:00:00:00:00 brd 00:00:00:00:00:00\n"

@@ -68,6 +68,21 @@ def is_verb(verb: str, *names: str) -> bool:
 
 def unknown_verb(request: Request, obj: str) -> CommandError:
     """The error for a verb that the object does not have."""
+    if request.verb in (
+        "save",
+        "restore",
+        "showdump",
+        "get",
+        "property",
+        "xstats",
+        "change",
+        "attach",
+        "identify",
+        "pids",
+        "monitor",
+        "set",
+    ):
+        return not_emulated(f'"ip {obj} {request.verb}"')
     return CommandError(f'Command "{request.verb}" is unknown, try "ip {obj} help".')
 
 
@@ -158,32 +173,11 @@ def check_device(ns: NetNs, name: str) -> None:
         raise UsageError(f'Cannot find device "{name}"')
 
 
-def split_device(request: Request) -> tuple[str, list[str]]:
-    """The value of ``dev``, and the other words."""
-    words, dev = list(request.words), ""
-    rest: list[str] = []
-    while words:
-        word = words.pop(0)
-        if word == "dev" and words:
-            dev = words.pop(0)
-        elif word in (
-            "type",
-            "master",
-            "up",
-            "scope",
-            "to",
-            "table",
-            "proto",
-            "root",
-            "via",
-            "nud",
-        ):
-            rest.append(word)
-            if word not in ("up",) and words:
-                rest.append(words.pop(0))
-        else:
-            rest.append(word)
-    return dev, rest
+def parse_switch(text: str, name: str) -> bool:
+    """Parse ``on`` or ``off``."""
+    if text not in ("on", "off"):
+        raise CommandError(f'Error: argument of "{name}" must be "on" or "off", not "{text}"', 1)
+    return text == "on"
 
 
 def next_word(words: list[str], after: str) -> str:

@@ -11,9 +11,13 @@ from podwire.emulator.userland.shell.commands.ip.common import (
     Options,
     Request,
     is_verb,
+    next_word,
+    not_emulated,
+    print_json,
     unknown_verb,
 )
 from podwire.emulator.userland.shell.commands.ip.link import link
+from podwire.emulator.userland.shell.commands.ip.monitor import monitor
 from podwire.emulator.userland.shell.commands.ip.neighbour import neighbour
 from podwire.emulator.userland.shell.commands.ip.route import route
 from podwire.emulator.userland.shell.commands.ip.rule import rule
@@ -51,7 +55,42 @@ ip link set IFACE [up|down] [arp on|off] [multicast on|off]
 ip neigh show|flush [to PREFIX] [dev DEV] [nud STATE]
 ip rule [list] | add|del SELECTOR ACTION
 """
-_OBJECTS = ("address", "link", "route", "neighbour", "neighbor", "netns", "rule", "tunnel", "help")
+_OBJECTS = (
+    "address",
+    "link",
+    "route",
+    "neighbour",
+    "neighbor",
+    "netns",
+    "rule",
+    "tunnel",
+    "monitor",
+    "help",
+)
+_OTHER_OBJECTS = (
+    *(
+        "addrlabel",
+        "amt",
+        "fou",
+        "ila",
+        "ioam",
+        "l2tp",
+        "macsec",
+        "maddress",
+        "mptcp",
+        "mroute",
+        "mrule",
+    ),
+    *("netconf", "nexthop", "ntable", "ntbl", "sr", "tap", "tcp_metrics", "tcpmetrics", "token"),
+    *("tuntap", "vrf", "xfrm"),
+)
+# In the order in which iproute2 tries abbreviations.
+_OPTIONS = (
+    *("loops", "family", "4", "6", "0", "M", "B", "human-readable", "iec", "stats", "statistics"),
+    *("details", "resolve", "oneline", "timestamp", "tshort", "Version", "force", "batch", "brief"),
+    *("json", "pretty", "rcvbuf", "color", "help", "netns", "Numeric", "all"),
+)
+_FAMILIES = {"4": "inet", "6": "inet6", "0": "link"}
 
 
 def parse_options(argv: list[str]) -> Options:
@@ -60,26 +99,47 @@ def parse_options(argv: list[str]) -> Options:
     words = list(argv[1:])
     while words and words[0].startswith("-"):
         word = words.pop(0).lstrip("-")
-        if word in ("4", "6", "0"):
-            options.family = {"4": "inet", "6": "inet6", "0": "link"}[word]
-        elif (word and "statistics".startswith(word)) or word == "stats":
-            options.statistics = True
-        elif len(word) > 1 and "brief".startswith(word):
-            options.brief = True
-        elif word and "details".startswith(word):
-            options.details = True
-        elif word and "oneline".startswith(word):
-            options.oneline = True
-        elif word and "netns".startswith(word) and words:
-            options.netns = words.pop(0)
-        elif word and "family".startswith(word) and words:
-            options.family = words.pop(0)
-        elif word and ("color".startswith(word.partition("=")[0]) or word in ("N", "h", "r")):
-            continue
-        else:
-            raise CommandError(f'Option "-{word}" is unknown, try "ip -help".')
+        start, _, value = word.partition("=")
+        name = next((each for each in _OPTIONS if start and each.startswith(start)), "")
+        match name, value:
+            case "color", "never":
+                pass  # the default
+            case "4" | "6" | "0", "":
+                options.family = _FAMILIES[name]
+            case "family", "":
+                options.family = next_word(words, word)
+                if options.family not in _FAMILIES.values():
+                    raise not_emulated(f'the family "{options.family}"')
+            case "stats" | "statistics", "":
+                options.statistics = True
+            case "details" | "oneline" | "brief" | "json" | "pretty", "":
+                setattr(options, name, True)
+            case "timestamp" | "tshort", "":
+                options.timestamp = "short" if name == "tshort" else "long"
+            case "netns", "":
+                options.netns = next_word(words, word)
+            case "help", "":
+                return options
+            case "", _:
+                raise CommandError(f'Option "-{word}" is unknown, try "ip -help".')
+            case _:
+                raise not_emulated(f'the option "-{name}"')
     options.words = words
     return options
+
+
+def _check_options(request: Request, obj: str) -> None:
+    """Reject options that the object would otherwise ignore."""
+    options = request.options
+    is_reading = obj == "monitor" or is_verb(request.verb, "show", "list", "lst")
+    if options.family == "inet6" and not is_reading and obj != "link":
+        raise not_emulated("IPv6")
+    if options.timestamp and obj != "monitor":
+        raise not_emulated(f'-timestamp for "ip {obj}"')
+    if options.brief and obj in ("neighbour", "neighbor", "monitor"):
+        raise not_emulated(f'-brief for "ip {obj}"')
+    if request.ctx.style == "busybox" and options.json:
+        raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
 
 
 async def ip(ctx: ShellContext, argv: list[str]) -> int:
@@ -92,12 +152,17 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
         ns = ctx.kernel.netns(options.netns) if options.netns else ctx.ns
         name = options.words[0]
         found = next((each for each in _OBJECTS if each.startswith(name)), "")
+        if not found and is_verb(name, *_OTHER_OBJECTS):
+            raise not_emulated(f'"ip {name}"')
         if not found:
             raise CommandError(f'Object "{name}" is unknown, try "ip help".', 1)
         rest = options.words[1:]
         verb = rest[0] if rest else "show"
         request = Request(ctx, ns, options, verb, rest[1:])
+        _check_options(request, found)
         match found:
+            case "monitor":
+                return await monitor(request, rest)
             case "address":
                 address(request)
             case "link":
@@ -126,9 +191,19 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
 
 async def _netns(request: Request) -> int:
     ctx, verb, words = request.ctx, request.verb, request.words
-    if is_verb(verb, "list", "show", "lst"):
+    is_listing = is_verb(verb, "list", "show", "lst")
+    if (
+        verb != "exec"
+        and is_verb(verb, "add", "delete", "list", "show", "lst")
+        and words[not is_listing :]
+    ):
+        raise CommandError(f'Error: "{words[-1]}" is a garbage.')
+    if is_listing:
         names = [name for name in ctx.kernel.netns_names() if name != ctx.kernel.root.name]
-        ctx.out("".join(f"{name}\n" for name in reversed(names)))
+        if request.options.json:
+            print_json(request, ({"name": name} for name in reversed(names)))
+        else:
+            ctx.out("".join(f"{name}\n" for name in reversed(names)))
     elif verb == "exec":
         if len(words) < 2:
             raise CommandError("No command specified" if words else "No netns name specified")

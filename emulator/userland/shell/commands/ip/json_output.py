@@ -56,7 +56,7 @@ def route_get(ns: NetNs, found: Route, dst: int, src: int | None, iif: str, mark
     item["flags"] = []
     if not iif:
         item["uid"] = 0
-    item["cache"] = cache_flags(found)
+    item["cache"] = cache_flags(ns, found, dst)
     if mtu := ns.path_mtu(dst) or found.mtu:
         item["metrics"] = [{"mtu": mtu}]
     return item | {"iif": iif} if iif else item
@@ -93,7 +93,9 @@ def rule(each: Rule, detached: Collection[str]) -> Json:
     return item
 
 
-def link(each: LinkInfo, *, mode: bool, statistics: bool, hardware: bool = True) -> Json:
+def link(
+    each: LinkInfo, *, mode: bool, statistics: bool, details: bool, hardware: bool = True
+) -> Json:
     """A device; ``mode`` is for ``ip link``, and ``ip -4 address`` has no ``hardware``."""
     item: Json = {"ifindex": each.index}
     if each.link_netnsid >= 0:
@@ -113,6 +115,10 @@ def link(each: LinkInfo, *, mode: bool, statistics: bool, hardware: bool = True)
         item |= _hardware(each)
     if each.link_netnsid >= 0:
         item["link_netnsid"] = each.link_netnsid
+    if details:
+        item["promiscuity"] = each.promisc + bool(each.master)
+        if each.kind not in ("lo", "underlay"):
+            item["linkinfo"] = _link_info(each)
     if statistics:
         # No emulated device has errors of the physical layer.
         rx = {
@@ -129,6 +135,29 @@ def link(each: LinkInfo, *, mode: bool, statistics: bool, hardware: bool = True)
         }
         item["stats64"] = {"rx": rx, "tx": tx}
     return item
+
+
+def _link_info(each: LinkInfo) -> Json:
+    info: Json = {"info_kind": "tun" if each.kind == "tap" else each.kind}
+    data: Json = {"id": each.vni} if each.kind == "vxlan" else {}
+    data |= {
+        key: format_ip(ip) for key, ip in (("remote", each.remote), ("local", each.local)) if ip
+    }
+    if each.kind == "vxlan":
+        if each.dev:
+            data["link"] = each.dev
+        data["port_range"] = {"low": each.srcport[0], "high": each.srcport[1]}
+        data |= {
+            "port": each.port,
+            "learning": each.learning,
+            "ttl": each.ttl,
+            "ageing": each.ageing_s,
+        }
+    if data:
+        info["info_data"] = data
+    if each.master:
+        info |= {"info_slave_kind": "bridge", "info_slave_data": {"hairpin": each.hairpin}}
+    return info
 
 
 def _hardware(each: LinkInfo) -> Json:

@@ -2,72 +2,130 @@
 
 from __future__ import annotations
 
-from podwire.emulator.net.addr import Prefix
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.show.neigh import render_ip_neigh
+from podwire.emulator.userland.shell.commands.ip import json_output
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
     Request,
     check_device,
+    garbage,
     is_verb,
     next_word,
+    not_emulated,
     parse_address,
     parse_hardware,
-    split_device,
+    parse_network,
+    print_json,
     unknown_verb,
+    wrong,
 )
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.records import NeighInfo
+
+_NOT_EMULATED: Final = (
+    "proxy",
+    "router",
+    "use",
+    "managed",
+    "extern_learn",
+    "protocol",
+    "master",
+    "nomaster",
+    "vrf",
+    "unused",
+)
+_SHOWN: Final = frozenset(NeighState) - {NeighState.NOARP, NeighState.NONE}
+_FLUSHED: Final = frozenset(NeighState) - {NeighState.NOARP, NeighState.PERMANENT}
 
 
 def neighbour(request: Request) -> None:
-    """show, add, replace, delete, flush."""
-    verb = request.verb
-    if is_verb(verb, "show", "list", "lst"):
-        dev, rest = split_device(request)
-        if dev:
-            check_device(request.ns, dev)
-        wanted = ""
-        pairs = dict(zip(rest[::2], rest[1::2], strict=False))
-        state = pairs.get("nud", "")
-        if rest and rest[0] not in ("nud", "to", "proxy"):
-            wanted = rest[0]
-        wanted = pairs.get("to", wanted)
-        within = Prefix.parse(wanted, strict=False) if wanted else None
-        entries = [
-            entry
-            for entry in request.ns.neighs()
-            if (within is None or entry.ip in within)
-            and (not state or state == "all" or entry.state.lower() == state.lower())
-        ]
-        request.ctx.out(render_ip_neigh(entries, dev=dev))
-        return
-    if not is_verb(verb, "add", "replace", "change", "delete", "flush"):
+    """show, get, add, replace, change, delete, flush."""
+    verb, ns = request.verb, request.ns
+    if request.options.statistics:
+        raise not_emulated("-statistics for neighbours")
+    if is_verb(verb, "show", "list", "lst", "get"):
+        dev, entries = _select(request, _SHOWN)
+        if is_verb(verb, "get"):
+            dev, entries = "", entries[:1]
+            if not entries:
+                raise UsageError("RTNETLINK answers: No such file or directory")
+        if request.options.json:
+            print_json(
+                request, (json_output.neighbour(each, hide_dev=bool(dev)) for each in entries)
+            )
+        else:
+            request.ctx.out(render_ip_neigh(entries, dev=dev, everything=True))
+    elif is_verb(verb, "flush"):
+        if not request.words:
+            raise CommandError("Flush requires arguments.")
+        for each in _select(request, _FLUSHED)[1]:
+            ns.neigh_del(each.dev, each.ip)
+    elif is_verb(verb, "add", "replace", "change", "delete"):
+        _change(request)
+    else:
         raise unknown_verb(request, "neighbour")
-    if is_verb(verb, "flush"):
-        dev, _ = split_device(request)
-        for each in request.ns.neighs():
-            if (not dev or each.dev == dev) and each.state not in ("PERMANENT", "NOARP"):
-                request.ns.neigh_del(each.dev, each.ip)
-        return
+
+
+def _parse(request: Request, *keywords: str) -> tuple[dict[str, str], list[str]]:
+    """The value of each keyword, and all values of ``nud``."""
     words = list(request.words)
-    dev, address, mac, state = "", "", None, "PERMANENT"
+    given: dict[str, str] = {}
+    states: list[str] = []
     while words:
         word = words.pop(0)
-        match word:
-            case "dev":
-                dev = next_word(words, word)
-            case "lladdr":
-                mac = parse_hardware(next_word(words, word))
-            case "nud":
-                given = next_word(words, word)
-                state = given.upper()
-                if state not in NeighState.__members__:
-                    raise CommandError(f'Error: argument "{given}" is wrong: nud state is bad')
-            case _:
-                address = word
-    if not address or not dev:
+        if word in keywords:
+            given[word] = next_word(words, word)
+        elif word == "nud":
+            states.append(next_word(words, word))
+        elif word in _NOT_EMULATED:
+            raise not_emulated(f'"{word}"')
+        elif "to" in given:
+            raise garbage(word, "to")
+        else:
+            given["to"] = next_word(words, word) if word == "to" else word
+    if "dev" in given:
+        check_device(request.ns, given["dev"])
+    return given, states
+
+
+def _state(text: str) -> NeighState:
+    if text.upper() not in NeighState.__members__:
+        raise wrong(text, "nud state is bad")
+    return NeighState(text.upper())
+
+
+def _select(request: Request, default: frozenset[NeighState]) -> tuple[str, list[NeighInfo]]:
+    given, named = _parse(request, "dev")
+    states = {_state(each) for each in named if each != "all"}
+    if "all" in named:
+        states |= set(NeighState) - (set() if default is _SHOWN else {NeighState.NOARP})
+    dev, within = given.get("dev", ""), parse_network(given.get("to", "all"))
+    entries = () if request.options.family == "inet6" else request.ns.neighs()
+    return dev, [
+        e
+        for e in entries
+        if dev in ("", e.dev) and e.ip in within and e.state in (states or default)
+    ]
+
+
+def _change(request: Request) -> None:
+    (given, states), ns = _parse(request, "dev", "lladdr"), request.ns
+    mac = parse_hardware(given["lladdr"]) if "lladdr" in given else None
+    state = [NeighState.PERMANENT, *map(_state, states)][-1]
+    if "to" not in given or "dev" not in given:
         raise CommandError("Device and destination are required arguments.")
-    check_device(request.ns, dev)
-    if is_verb(verb, "delete"):
-        request.ns.neigh_del(dev, parse_address(address))
+    dev, ip = given["dev"], parse_address(given["to"])
+    exists = ns.neigh.has(ns.device(dev), ip)
+    if is_verb(request.verb, "delete"):
+        ns.neigh_del(dev, ip)
+    elif exists and is_verb(request.verb, "add"):
+        raise UsageError("RTNETLINK answers: File exists")
+    elif not exists and is_verb(request.verb, "change"):
+        raise UsageError("RTNETLINK answers: No such file or directory")
     else:
-        request.ns.neigh_replace(dev, parse_address(address), mac, state)
+        ns.neigh_replace(dev, ip, mac or ns.neigh.resolved(ns.device(dev), ip), state)

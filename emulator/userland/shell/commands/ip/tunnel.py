@@ -10,6 +10,7 @@ from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
     is_verb,
     next_word,
+    not_emulated,
     parse_address,
     parse_number,
     style_of,
@@ -26,8 +27,11 @@ def tunnel(request: Request) -> None:
     name, attrs = _parse(request)
     if is_verb(verb, "show", "list", "lst"):
         links = [link for link in ns.links() if not name or link.name == name]
+        if request.options.json or request.options.statistics:
+            raise not_emulated("-json or -statistics for tunnels")
         if name and not links:
             raise UsageError(f'Cannot find device "{name}"')
+        links = [link for link in links if all(getattr(link, k) == v for k, v in attrs.items())]
         request.ctx.out(render_ip_tunnel(links, style=style_of(request.ctx)))
     elif is_verb(verb, "add"):
         if not name:
@@ -42,7 +46,7 @@ def tunnel(request: Request) -> None:
 
 
 def _parse(request: Request) -> tuple[str, dict[str, int]]:
-    words, name = list(request.words), ""
+    words, name, lower = list(request.words), "", ""
     attrs: dict[str, int] = {}
     while words:
         word = words.pop(0)
@@ -60,14 +64,20 @@ def _parse(request: Request) -> tuple[str, dict[str, int]]:
                 value = next_word(words, word)
                 attrs["ttl"] = 0 if value == "inherit" else parse_number(value, "ttl")
             case "dev":
-                # Only checked to exist; packets follow the route to the remote address.
-                request.ns.link(next_word(words, word))
-            case "nopmtudisc" | "pmtudisc":
-                continue
+                lower = request.ns.link(next_word(words, word)).name
+            case "nopmtudisc":
+                pass  # how every tunnel works
+            case "pmtudisc" | "tos" | "dsfield" | "key" | "ikey" | "okey" | "csum" | "seq":
+                raise not_emulated(f'"{word}"')
             case _:
                 if name:
                     raise CommandError(
                         f'Error: either "name" is duplicate, or "{word}" is a garbage.'
                     )
                 name = word
+    route = request.ns.route_output(attrs.get("remote", 0))
+    if lower and (route is None or route.dev != lower):
+        raise not_emulated(
+            "binding a tunnel to a device that is not on the route to its remote address"
+        )
     return name, attrs

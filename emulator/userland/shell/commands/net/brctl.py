@@ -12,6 +12,7 @@ from podwire.emulator.userland.shell.context import Command, ShellContext
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.netns import NetNs
 
 USAGE: Final = """Usage: brctl [commands]
@@ -40,15 +41,25 @@ async def brctl(ctx: ShellContext, argv: list[str]) -> int:
             case ["addbr", name]:
                 ns.link_add(name, "bridge")
             case ["delbr", name]:
+                if _bridge(ns, name).up:
+                    raise UsageError(f"bridge {name} is still up; can't delete it")
                 ns.link_del(name)
-            case ["addif", name, *ports]:
+            case ["addif", name, *ports] if ports:
                 for port in ports:
                     ns.link_set(port, master=name)
-            case ["delif", _, *ports]:
+            case ["delif", name, *ports] if ports:
                 for port in ports:
+                    _check_port(ns, name, port)
                     ns.link_set(port, master="")
-            case ["hairpin", _, port, value]:
+            case ["hairpin", name, port, "on" | "yes" | "1" | "off" | "no" | "0" as value]:
+                _check_port(ns, name, port)
                 ns.link_set(port, hairpin=value in ("on", "yes", "1"))
+            case ["stp", name, "off" | "no" | "0"]:
+                _bridge(ns, name)  # no bridge runs STP
+            case [verb, *_] if verb in ("stp", "showstp") or verb.startswith("set"):
+                raise UsageError(f"brctl: {verb} is not emulated")
+            case ["addbr" | "delbr" | "addif" | "delif" | "hairpin" | "showmacs", *_]:
+                raise UsageError("Incorrect number of arguments for command")
             case []:
                 ctx.err(COMMAND.usage)
                 return 1
@@ -59,6 +70,18 @@ async def brctl(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"{error}\n")
         return 1
     return 0
+
+
+def _bridge(ns: NetNs, name: str) -> Device:
+    device = ns.devices.get(name)
+    if device is None or device.kind != "bridge":
+        raise UsageError(f"bridge {name} does not exist!")
+    return device
+
+
+def _check_port(ns: NetNs, name: str, port: str) -> None:
+    if ns.device(port).master is not _bridge(ns, name):
+        raise UsageError(f"device {port} is not a port of {name}")
 
 
 def _brctl_show(ctx: ShellContext, names: Sequence[str]) -> int:

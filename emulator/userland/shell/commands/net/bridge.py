@@ -7,6 +7,16 @@ from typing import Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import parse_ip, parse_mac
 from podwire.emulator.net.stack.show.bridge import render_bridge_fdb, render_bridge_link
+from podwire.emulator.userland.shell.commands.ip.common import (
+    CommandError,
+    Options,
+    Request,
+    is_verb,
+    next_word,
+    not_emulated,
+)
+from podwire.emulator.userland.shell.commands.ip.ip import parse_options
+from podwire.emulator.userland.shell.commands.ip.link import parse_port_settings
 from podwire.emulator.userland.shell.context import Command, ShellContext
 
 USAGE: Final = """Usage: bridge [ OPTIONS ] OBJECT { COMMAND | help }
@@ -20,55 +30,110 @@ where  OBJECT := { link | fdb | mdb | vlan | vni | monitor }
 
 async def bridge(ctx: ShellContext, argv: list[str]) -> int:
     """Run ``bridge fdb`` or ``bridge link``."""
-    words = [word for word in argv[1:] if not word.startswith("-")]
-    if not words:
-        ctx.err(COMMAND.usage)
-        return 255
-    obj, verb, rest = words[0], words[1] if len(words) > 1 else "show", words[2:]
     try:
-        if "fdb".startswith(obj):
-            return _fdb(ctx, verb, rest)
-        if "link".startswith(obj):
-            ctx.out(render_bridge_link(ctx.ns.links()))
-            return 0
+        options = parse_options(argv)
+        if not options.words:
+            ctx.err(COMMAND.usage)
+            return 255
+        if options != Options(details=options.details, netns=options.netns, words=options.words):
+            raise not_emulated("an option of bridge other than -details and -netns")
+        obj, verb, *rest = options.words if options.words[1:] else [*options.words, "show"]
+        ns = ctx.kernel.netns(options.netns) if options.netns else ctx.ns
+        request = Request(ctx, ns, options, verb, rest)
+        if is_verb(obj, "fdb"):
+            _fdb(request)
+        elif is_verb(obj, "link"):
+            _link(request)
+        elif is_verb(obj, "mdb", "vlan", "vni", "monitor"):
+            raise not_emulated(f'"bridge {obj}"')
+        else:
+            raise CommandError(f'Object "{obj}" is unknown, try "bridge help".')
+    except CommandError as error:
+        ctx.err(f"{error}\n".replace('"ip -help"', '"bridge help"'))
+        return error.code
     except UsageError as error:
         ctx.err(f"{error}\n")
         return 1 if str(error).startswith("Cannot find") else 2
-    ctx.err(f'Object "{obj}" is unknown, try "bridge help".\n')
-    return 255
-
-
-def _fdb(ctx: ShellContext, verb: str, words: list[str]) -> int:
-    dev = bridge_name = mac = dst = ""
-    rest = list(words)
-    while rest:
-        word = rest.pop(0)
-        if word in ("dev", "brport", "br", "dst") and rest:
-            value = rest.pop(0)
-            dev = value if word in ("dev", "brport") else dev
-            bridge_name = value if word == "br" else bridge_name
-            dst = value if word == "dst" else dst
-        elif ":" in word:
-            mac = word
-    if verb in ("show", "list", "lst", "s"):
-        for name in (dev, bridge_name):
-            if name:
-                ctx.ns.link(name)
-        ctx.out(render_bridge_fdb(ctx.ns.fdb(), dev=dev, bridge=bridge_name))
-        return 0
-    if verb not in ("add", "append", "replace", "del", "delete"):
-        ctx.err(f'Command "{verb}" is unknown, try "bridge fdb help".\n')
-        return 255
-    if not dev or not mac:
-        ctx.err("Device and address are required arguments.\n")
-        return 255
-    if verb.startswith("del"):
-        ctx.ns.fdb_del(dev, parse_mac(mac))
-    elif verb == "add":
-        ctx.ns.fdb_add(dev, parse_mac(mac), parse_ip(dst) if dst else None)
-    else:
-        ctx.ns.fdb_replace(dev, parse_mac(mac), parse_ip(dst) if dst else None)
     return 0
+
+
+def _link(request: Request) -> None:
+    words, ns = request.words, request.ns
+    dev = ""
+    if "dev" in words:
+        at = words.index("dev")
+        dev = ns.link(next_word(words[at + 1 :], "dev")).name
+        del words[at : at + 2]
+    if is_verb(request.verb, "set", "change") and (words or request.verb != "s"):
+        if not dev:
+            raise CommandError("Device is a required argument.")
+        ns.link_set(dev, hairpin=parse_port_settings([word for word in words if word != "master"]))
+    elif not is_verb(request.verb, "show", "list", "lst"):
+        raise CommandError(f'Command "{request.verb}" is unknown, try "bridge link help".')
+    elif words:
+        raise not_emulated(f'"{words[0]}"')
+    else:
+        links = [link for link in ns.links() if dev in ("", link.name)]
+        request.ctx.out(render_bridge_link(links, details=request.options.details))
+
+
+def _parse_fdb(
+    words: list[str], keywords: tuple[str, ...], flags: tuple[str, ...]
+) -> dict[str, str]:
+    given: dict[str, str] = {}
+    while words:
+        word = words.pop(0)
+        if word in keywords:
+            given["dev" if word == "brport" else word] = next_word(words, word)
+        elif word in flags:
+            given[word] = word
+        elif ":" in word and "dst" in keywords and "mac" not in given:
+            given["mac"] = word
+        else:
+            raise not_emulated(f'"{word}"')
+    return given
+
+
+def _fdb(request: Request) -> None:
+    verb, ns = request.verb, request.ns
+    if is_verb(verb, "show", "list", "lst"):
+        given = _parse_fdb(request.words, ("dev", "brport", "br"), ("dynamic",))
+        dev, master = (ns.link(given[key]).name if key in given else "" for key in ("dev", "br"))
+        entries = [each for each in ns.fdb() if not (each.permanent and "dynamic" in given)]
+        request.ctx.out(render_bridge_fdb(entries, dev=dev, bridge=master))
+    elif is_verb(verb, "add", "append", "replace", "delete"):
+        _change_fdb(request)
+    elif verb in ("get", "flush"):
+        raise not_emulated(f'"bridge fdb {verb}"')
+    else:
+        raise CommandError(f'Command "{verb}" is unknown, try "bridge fdb help".')
+
+
+def _change_fdb(request: Request) -> None:
+    verb, links = request.verb, request.ns.link_table
+    given = _parse_fdb(
+        request.words, ("dev", "dst"), ("self", "master", "permanent", "local", "static")
+    )
+    if "dev" not in given or "mac" not in given:
+        raise CommandError("Device and address are required arguments.")
+    device, mac = links.get(given["dev"]), parse_mac(given["mac"])
+    dst = parse_ip(given["dst"]) if "dst" in given else None
+    is_vxlan = device.kind == "vxlan"
+    for word in ("master", "static") if is_vxlan else ("self", "dst"):
+        if word in given:
+            raise not_emulated(f'"{word}" for a {device.kind} device')
+    if is_verb(verb, "delete"):
+        links.fdb_del(device.name, mac, dst)
+        return
+    if is_verb(verb, "add", "replace"):
+        links.fdb_replace(device.name, mac, dst, exclusive=is_verb(verb, "add"))
+    else:
+        links.fdb_append(device.name, mac, dst)
+    if device.master is not None and not is_vxlan:
+        # Frames for a static address leave by the port; those for a permanent one stay here.
+        entry = device.master.fdb.entries[mac]
+        entry.static = "static" in given
+        entry.local = not entry.static
 
 
 COMMAND: Final = Command(bridge, usage=USAGE)

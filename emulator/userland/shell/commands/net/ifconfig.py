@@ -4,22 +4,36 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip, format_mac, mask_of
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import (
+    Prefix,
+    format_ip,
+    format_mac,
+    is_loopback,
+    mask_of,
+    parse_ip,
+    parse_mac,
+)
 from podwire.emulator.net.stack.show.ifconfig import render_ifconfig
 from podwire.emulator.net.stack.show.link import flags_of
-from podwire.emulator.userland.shell.context import Command, ShellContext
+from podwire.emulator.userland.shell.commands.net.route import mask_length
+from podwire.emulator.userland.shell.context import Command, ShellContext, whole_number
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.records import AddrInfo, LinkInfo
 
 # The flags that busybox prints, in its order; LOWER_UP is printed as RUNNING.
-_FLAGS = ("UP", "BROADCAST", "LOOPBACK", "RUNNING", "NOARP", "MULTICAST")
+_FLAGS = ("UP", "BROADCAST", "LOOPBACK", "RUNNING", "NOARP", "PROMISC", "MULTICAST")
+SYNTAX: Final = Syntax("a", missing="s v", in_order=True)
 
 
 async def ifconfig(ctx: ShellContext, argv: list[str]) -> int:
-    """Print one device, those that are up, or with -a all."""
-    every = "-a" in argv[1:]
-    names = [word for word in argv[1:] if not word.startswith("-")]
+    """Print one device, those that are up, or with -a all; or configure a device."""
+    args = SYNTAX.parse(argv)
+    every, names, settings = "a" in args, args.operands[:1], args.operands[1:]
+    if settings and ":" in names[0]:
+        raise not_emulated("an interface alias")
     links = {link.name: link for link in ctx.ns.links()}
     if names and names[0] not in links:
         if ctx.style == "busybox":
@@ -28,6 +42,12 @@ async def ifconfig(ctx: ShellContext, argv: list[str]) -> int:
         else:
             ctx.err(f"{names[0]}: error fetching interface information: Device not found\n")
         return 1
+    if settings:
+        try:
+            _configure(ctx, names[0], _parse_settings(settings))
+        except UsageError as error:
+            raise OptionError(str(error)) from None
+        return 0
     shown = [
         link for link in links.values() if link.name in names or (not names and (every or link.up))
     ]
@@ -38,6 +58,67 @@ async def ifconfig(ctx: ShellContext, argv: list[str]) -> int:
         held = next((each for each in ctx.ns.addrs() if each.dev == link.name), None)
         ctx.out(_busybox_text(link, held))
     return 0
+
+
+def _parse_settings(words: list[str]) -> dict[str, str]:
+    given: dict[str, str] = {}
+    while words:
+        word = words.pop(0)
+        if word in ("up", "down"):
+            given["state"] = word
+        elif word in ("promisc", "-promisc"):
+            given["promisc"] = word
+        elif word in ("mtu", "txqueuelen", "netmask", "broadcast") and words:
+            given[word] = words.pop(0)
+        elif word == "hw" and words[:1] == ["ether"] and words[1:]:
+            given[word], words = words[1], words[2:]
+        elif word[:1].isdigit() and "inet" not in given:
+            given["inet"] = word
+            given.setdefault("state", "up")
+        elif word != "inet":
+            raise not_emulated(f"'{word}'")
+    return given
+
+
+def _configure(ctx: ShellContext, name: str, given: dict[str, str]) -> None:
+    numbers = {key: whole_number(given[key]) for key in ("mtu", "txqueuelen") if key in given}
+    for key, number in numbers.items():
+        if number is None:
+            raise UsageError(f"invalid {key} '{given[key]}'")
+    mac = parse_mac(given["hw"]) if "hw" in given else None
+    if given.keys() & {"inet", "netmask", "broadcast"}:
+        _set_address(ctx, name, given)
+    up = given["state"] == "up" if "state" in given else None
+    ctx.ns.link_set(name, up=up, mac=mac, mtu=numbers.get("mtu"), txqlen=numbers.get("txqueuelen"))
+    if "promisc" in given:
+        ctx.ns.device(name).set_promisc(given["promisc"] == "promisc")
+
+
+def _set_address(ctx: ShellContext, name: str, given: dict[str, str]) -> None:
+    """Replace the device's first address, the only one that ifconfig knows."""
+    old = next(iter(ctx.ns.addressing.of(name)), None)
+    if "inet" in given:
+        text = given["inet"]
+        ip = 0 if text == "0" else parse_ip(text.partition("/")[0])
+        # Without a netmask, the address class decides.
+        length = 8 if ip >> 31 == 0 else 16 if ip >> 30 == 2 else 24
+        if "/" in text:
+            length = Prefix.parse(text, strict=False).length
+    elif old is not None:
+        ip, length = old.ip, old.length
+    else:
+        raise UsageError("SIOCSIFNETMASK: Cannot assign requested address")
+    if "netmask" in given:
+        length = mask_length(given["netmask"])
+    broadcast = Prefix.of(ip, length).broadcast if length < 31 and name != "lo" else None
+    if "broadcast" in given:
+        broadcast = parse_ip(given["broadcast"])
+    if old is not None:
+        if (old.ip, old.length) == (ip, length) and "broadcast" not in given:
+            return
+        ctx.ns.addr_del(name, old.ip, old.length)
+    if ip:
+        ctx.ns.addr_add(name, ip, length, "host" if is_loopback(ip) else "global", broadcast)
 
 
 def _busybox_text(link: LinkInfo, address: AddrInfo | None) -> str:
@@ -75,4 +156,6 @@ def _human(size: float) -> str:
     return f"{size:.1f} TiB"
 
 
-COMMAND: Final = Command(ifconfig, usage="ifconfig [-a] [DEVICE]")
+COMMAND: Final = Command(
+    ifconfig, usage="ifconfig [-a] [DEVICE [ADDRESS] [netmask M] [mtu N] [up|down]]"
+)

@@ -8,7 +8,7 @@ from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.stack.show.proc_net import inode_of, timer_of, uid_of
 from podwire.emulator.net.stack.sock.render import NETSTAT_STATES
 from podwire.emulator.net.stack.sock.tcp_state import State
-from podwire.emulator.userland.shell.commands.net.route import route
+from podwire.emulator.userland.shell.commands.net.route import print_routes
 from podwire.emulator.userland.shell.commands.net.socket_list import (
     protocols_of,
     service_names,
@@ -45,7 +45,8 @@ async def netstat(ctx: ShellContext, argv: list[str]) -> int:
         if report in flags and (others := flags - {report, *accepted}):
             raise not_emulated(f"-{report} with -{min(others)}")
     if "r" in flags:
-        return await route(ctx, ["netstat", "-n"] if "n" in flags else ["netstat"])
+        print_routes(ctx, numeric="n" in flags, of_netstat=True)
+        return 0
     if "s" in flags:
         lines = statistics(ctx.ns, protocols_of(flags))
     elif "i" in flags:
