@@ -20,6 +20,7 @@ Addr = NewType("Addr", int)
 IP_MAX: Final = 0xFFFFFFFF
 # The tag is a multiple of 0xFFFF, so it does not change an Internet checksum.
 V6: Final = 0xFFFF << 128
+LOOPBACK6: Final = V6 | 1
 _V4_MAPPED: Final = V6 | 0xFFFF << 32  # ::ffff:0:0/96
 BROADCAST_MAC = b"\xff" * 6
 ZERO_MAC = b"\x00" * 6
@@ -85,7 +86,7 @@ def unmapped(ip: Addr) -> Addr:
 
 def is_loopback(ip: int) -> bool:
     """Return True for 127.0.0.0/8 and ::1."""
-    return ip >> 24 == 127 or ip == V6 | 1
+    return ip >> 24 == 127 or ip == LOOPBACK6
 
 
 def is_multicast(ip: int) -> bool:

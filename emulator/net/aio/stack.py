@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.owner import CURRENT_OWNER
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import IP_MAX, LOOPBACK6, V6, format_ip, parse_address
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork, start_tls
 from podwire.emulator.net.aio.stack_transport import (
     Pumps,
@@ -27,6 +27,7 @@ from podwire.emulator.net.aio.stack_transport import (
     address_of,
     endpoint_of,
     error_of,
+    ip_of,
 )
 from podwire.emulator.net.stack.sock.credentials import ROOT_CREDENTIALS, check_bind, check_ping
 from podwire.emulator.net.stack.sock.tcp import Endpoint
@@ -121,6 +122,11 @@ class StackServer(asyncio.AbstractServer):
         if self._listener is None and not self._transports and not self._closed.done():
             self._closed.set_result(None)
 
+    def accept_ipv6(self, accepts: bool) -> None:
+        """Decide whether a server on all addresses can be reached at ::1."""
+        if self._listener is not None:
+            self._listener.dual_stack = accepts
+
     def get_loop(self) -> asyncio.AbstractEventLoop:
         return self._loop
 
@@ -184,9 +190,7 @@ class StackPing:
         split: bool = True,
     ) -> None:
         """Send an echo request to a literal address; raises OSError as sendto(2) would."""
-        self._socket.send(
-            parse_ip(dst), seq, data, ttl=ttl, dont_fragment=dont_fragment, split=split
-        )
+        self._socket.send(ip_of(dst), seq, data, ttl=ttl, dont_fragment=dont_fragment, split=split)
 
     async def receive(self) -> EchoResponse:
         """Wait for the next reply or ICMP error."""
@@ -241,7 +245,8 @@ class StackNetwork(AsyncioNetwork):
     async def getaddrinfo(self, host: str) -> list[str]:
         """Return the addresses of a name or literal; socket.gaierror if it has none."""
         with contextlib.suppress(UsageError):
-            return [format_ip(parse_ip(host))]
+            if (ip := parse_address(host)) <= IP_MAX or ip in (V6, LOOPBACK6):
+                return [format_ip(ip)]
         known = self.hosts.get(host)
         if known:
             return list(known)
@@ -326,7 +331,7 @@ class StackNetwork(AsyncioNetwork):
         *,
         backlog: int = 100,
     ) -> StackServer:
-        """Listen at ``host`` (None or "" is any) and ``port`` (0 is a free one).
+        """Listen at ``host`` (None or "" is any, "::" includes ::1) and ``port`` (0 is a free one).
 
         Raises OSError EADDRINUSE or EADDRNOTAVAIL with asyncio's text.
         """
@@ -337,6 +342,7 @@ class StackNetwork(AsyncioNetwork):
         except OSError as error:
             text = f"error while attempting to bind on address {address_of(local)}: "
             raise OSError(error.errno, text + str(error.strerror).lower()) from None
+        listener.dual_stack = host == "::"
         return StackServer(self._pumps, listener, factory)
 
     def listen(self, port: int, backlog: int) -> TcpListener:
@@ -369,6 +375,7 @@ class StackNetwork(AsyncioNetwork):
         check_bind(self._table.settings, self.credentials, local.port)
         sock = self._table.udp_bind(*local, remote, reuse_address=reuse_address)
         sock.owner = CURRENT_OWNER.get()
+        sock.dual_stack = local_addr is not None and local_addr[0] == "::"
         protocol = factory()
         transport = StackDatagramTransport(self._loop, sock, protocol)
         await asyncio.sleep(0)
@@ -379,7 +386,7 @@ class StackNetwork(AsyncioNetwork):
     def open_ping(self, source: str = "") -> StackPing:
         """Open an ICMP echo socket; a context manager."""
         check_ping(self._table.settings, self.credentials)
-        return StackPing(self._table.ping_open(parse_ip(source) if source else 0))
+        return StackPing(self._table.ping_open(ip_of(source)))
 
     async def ping(
         self,

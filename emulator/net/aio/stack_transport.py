@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.usage import current_usage
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import LOOPBACK6, format_ip, parse_ip
 from podwire.emulator.net.aio.asyncio_network import feed
 from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import State
@@ -47,12 +47,19 @@ def address_of(endpoint: Endpoint) -> tuple[str, int]:
 MAX_PORT = 65535
 
 
+def ip_of(host: str) -> int:
+    """The address of an IPv4 literal or ``::1``, 0 for any; raises UsageError."""
+    if host in ("", "::"):
+        return 0
+    return LOOPBACK6 if host == "::1" else parse_ip(host)
+
+
 def endpoint_of(address: tuple[str, int]) -> Endpoint:
     """The endpoint of a literal ``(host, port)``; OSError EINVAL if it is none."""
     if not 0 <= address[1] <= MAX_PORT:
         raise OSError(errno.EINVAL, f"port must be 0-{MAX_PORT}")
     try:
-        return Endpoint(parse_ip(address[0] or "0.0.0.0"), address[1])
+        return Endpoint(ip_of(address[0]), address[1])
     except UsageError as error:
         raise OSError(errno.EINVAL, str(error)) from None
 

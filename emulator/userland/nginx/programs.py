@@ -80,16 +80,17 @@ class Master:
         if self._config == CONFIG and not self._extra and _is_default(ctx.files):
             site = DefaultSite(ctx, self._version)
             addresses: Sequence[tuple[str, int]] = (("0.0.0.0", 80),)
+            ipv6_ports = {80}
         else:
             from podwire.emulator.userland.nginx.loading import load_site
 
             found = await load_site(ctx, self._version, self._config, self._extra)
             if found is None:
                 return False
-            site, addresses = found, found.addresses
+            site, addresses, ipv6_ports = found, found.addresses, found.ipv6_ports
             tls = {each: self._tls_at(each) for each in found.secure}
         try:
-            await self._service.listen(addresses, tls)
+            await self._service.listen(addresses, tls, ipv6_ports)
         except OSError as error:
             reason = os.strerror(error.errno or 0)
             what = f"bind() to {error.filename} failed ({error.errno}: {reason})"

@@ -8,6 +8,7 @@ import posixpath
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.base.errors import PeerError
+from podwire.emulator.net.aio.stack import StackServer
 from podwire.emulator.userland.redis.core.config import (
     Config,
     ConfigError,
@@ -127,6 +128,8 @@ class _Daemon:
             listener = await around.network.create_server(
                 lambda: _Connection(self), host, server.port
             )
+            if isinstance(listener, StackServer):
+                listener.accept_ipv6(server.config.get("bind") != "0.0.0.0")
         except OSError as error:
             server.log(
                 "Warning: Could not create server TCP listening socket "

@@ -66,7 +66,8 @@ class Url(NamedTuple):
     def authority(self) -> str:
         """The value of the Host header: the port is omitted if it is the scheme's default."""
         usual = 443 if self.scheme == "https" else 80
-        return self.host if self.port == usual else f"{self.host}:{self.port}"
+        host = f"[{self.host}]" if ":" in self.host else self.host
+        return host if self.port == usual else f"{host}:{self.port}"
 
 
 class Head(NamedTuple):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from podwire.emulator.net.aio.stack import StackServer
 from podwire.emulator.net.aio.stack_http import PodServer
 from podwire.emulator.net.aio.stack_http import Response as Response
 from podwire.emulator.net.aio.stack_tls import TlsAccepting
@@ -12,7 +13,7 @@ from podwire.emulator.net.aio.stack_tls import TlsAccepting
 if TYPE_CHECKING:
     import asyncio
     import ssl
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Container, Iterable, Mapping
 
     from aiohttp import web
 
@@ -62,10 +63,12 @@ class HttpService:
         self,
         addresses: Iterable[tuple[str, int]],
         tls: Mapping[tuple[str, int], ssl.SSLContext] | None = None,
+        ipv6_ports: Container[int] | None = None,
     ) -> None:
         """Listen on these addresses and no others; if one fails with an OSError, all stays.
 
         ``tls`` has the contexts of those that speak TLS, without it all have that of the service.
+        A wildcard address includes ::1 on ``ipv6_ports``; by default on all, as in Go and Node.
         """
         wanted = dict.fromkeys(addresses)
         for each in [
@@ -88,6 +91,9 @@ class HttpService:
         for each in [each for each in self._listeners if each not in wanted]:
             self._listeners.pop(each).close()
         self._listeners |= opened
+        for (_, port), listener in self._listeners.items():
+            if isinstance(listener, StackServer):
+                listener.accept_ipv6(ipv6_ports is None or port in ipv6_ports)
         self._secure = dict.fromkeys(tls or ())
 
     def _factory(self, tls: ssl.SSLContext | None) -> Factory:

@@ -61,3 +61,10 @@ async def test_sysctls_are_applied_rejected_or_reported(podwire_cluster: Cluster
     for name in ("vm.max_map_count", "fs.file-max", "net.ipv4.tcp_syncookies"):
         assert f'sysctl "{name}" is not emulated' in events
     assert "write /proc/sys/net/ipv4/ip_local_port_range: invalid argument" in events
+
+    web = {"name": "web", "image": "nginx"}
+    tools = {"name": "c", "image": "nicolaka/netshoot", "command": ["sleep", "86400"]}
+    await cluster.apply(pod("web", {}, containers=[tools, web]))
+    await cluster.wait("pod/web")
+    assert "Welcome to nginx" in await run("web", "curl -sS http://[::1]/")
+    assert "[::1]:80" in await run("web", "ss -tan; cat /proc/net/tcp; netstat -tan")

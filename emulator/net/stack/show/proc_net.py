@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip, format_mac, mask_of, pack_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip, format_mac, mask_of, pack_ip
 from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.net.stack.netfilter.conntrack.command import render_connection
 from podwire.emulator.net.stack.records import NeighState
@@ -122,7 +122,9 @@ def _socket_columns(info: SocketInfo, now: float) -> str:
 
 def _tcp(ns: NetNs) -> str:
     now = ns.kernel.clock()
-    infos = [info for info in ns.sockets.sockets() if info.proto == "tcp"]
+    infos = [
+        info for info in ns.sockets.sockets() if info.proto == "tcp" and info.tcp.local.ip <= IP_MAX
+    ]
     lines = [f"{slot:4d}: {_socket_columns(info, now)}" for slot, info in enumerate(infos)]
     return _padded([_SOCKET_HEADER, *lines], 149)
 
@@ -130,7 +132,7 @@ def _tcp(ns: NetNs) -> str:
 def _udp(ns: NetNs) -> str:
     lines = [f" {_SOCKET_HEADER} ref pointer drops"]
     for slot, info in enumerate(ns.sockets.sockets()):
-        if isinstance(info.socket, UdpSocket):
+        if isinstance(info.socket, UdpSocket) and info.tcp.local.ip <= IP_MAX:
             # An open socket has two references; Linux hides its address (kptr_restrict).
             lines.append(f"{slot:5d}: {_socket_columns(info, 0.0)} 2 {0:016x} {info.socket.drops}")
     return _padded(lines, 127)

@@ -23,6 +23,7 @@ class TcpListener:
         "_table",
         "accept_queue",
         "backlog",
+        "dual_stack",
         "half_open",
         "local",
         "notify",
@@ -35,6 +36,7 @@ class TcpListener:
         self.local = local
         self.backlog = max(min(backlog, table.settings.somaxconn), 1)
         self.accept_queue: list[TcpConnection] = []
+        self.dual_stack = False  # on all addresses: whether that includes ::1
         self.half_open = 0
         self.owner: Owner | None = None
         self.overflows = 0  # ListenOverflows of netstat -s

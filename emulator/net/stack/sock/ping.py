@@ -6,7 +6,9 @@ import errno
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.addr import LOOPBACK6
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
+from podwire.emulator.net.stack.sock.ports import check_local, source_for_ipv6
 from podwire.emulator.net.stack.sock.udp import raise_drop, unreachable_error
 from podwire.emulator.net.wire import icmpv4, ipv4
 from podwire.emulator.net.wire.checksum import checksum
@@ -104,8 +106,7 @@ class PingSockets:
 
         Raises OSError: EADDRNOTAVAIL, EAGAIN (all 65,535 identifiers are in use).
         """
-        if source and not self._ns.is_local(source):
-            raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+        check_local(self._ns, source)
         start = self._rng.randrange(1, 65536)
         for step in range(65535):
             ident = 1 + (start + step) % 65535
@@ -133,6 +134,13 @@ class PingSockets:
         """Build and send one echo request."""
         if len(data) > MAX_PAYLOAD:
             raise OSError(errno.EMSGSIZE, "Message too long")
+        if LOOPBACK6 in (sock.source, dst):
+            source_for_ipv6(self._ns, sock.source, dst)
+            size = icmpv4.HEADER_LEN + len(data)
+            sock.put(
+                EchoResponse(icmpv4.ECHO_REPLY, 0, dst, ipv4.DEFAULT_TTL, seq & 0xFFFF, size, data)
+            )
+            return
         source = sock.source or self._ns.source_address(dst)
         if source is None:
             raise unreachable_error(self._ns, dst)

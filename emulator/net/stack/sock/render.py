@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import LOOPBACK6, format_ip
 from podwire.emulator.net.stack.sock.tcp_state import State
 
 if TYPE_CHECKING:
@@ -62,7 +62,10 @@ def render_ss(
         row = [proto, _SS_STATES[tcp.state], str(tcp.receive_queue), str(tcp.send_queue)]
         for end in (tcp.local, tcp.remote):
             name = services.get((proto, end.port)) if services else None
-            row += [format_ip(end.ip), name or str(end.port or "*")]
+            row += [
+                "[::1]" if end.ip == LOOPBACK6 else format_ip(end.ip),
+                name or str(end.port or "*"),
+            ]
         rows.append([*row, details[number] if details else ""])
     width = [
         max((len(row[column].partition("\n")[0]) for row in rows), default=0) for column in range(9)

@@ -4,6 +4,8 @@ Input never sends.  A connection with pending output is put into the output queu
 notifies the driver, which then calls ``handle_timer`` to fire due timers and drain the queue.  A
 burst of input therefore costs one round of output, and two sockets of one host cannot recurse into
 each other.
+
+The only IPv6 address is ::1.  Its segments pass from socket to socket without becoming packets.
 """
 
 from __future__ import annotations
@@ -14,12 +16,13 @@ from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.owner import CURRENT_OWNER
+from podwire.emulator.net.addr import LOOPBACK6
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import IPV4
 from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, DropReason, IcmpError
 from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
-from podwire.emulator.net.stack.sock.ports import pick_port
+from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
@@ -103,8 +106,7 @@ class SocketTable(LocalDelivery):
 
         Raises OSError: EADDRINUSE, EADDRNOTAVAIL.
         """
-        if ip and not self._ns.is_local(ip):
-            raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
+        check_local(self._ns, ip)
         if not port:
             free = pick_port(
                 self._rng, self.settings, lambda candidate: self._listening(ip, candidate)
@@ -120,8 +122,8 @@ class SocketTable(LocalDelivery):
 
     def _listening(self, ip: int, port: int) -> bool:
         if ip:
-            return (ip, port) in self._listeners or (0, port) in self._listeners
-        return any(local.port == port for local in self._listeners)
+            return self._listener_of((ip, port, 0, 0)) is not None
+        return any(local.port == port and local.ip != LOOPBACK6 for local in self._listeners)
 
     def tcp_connect(
         self, remote: Endpoint, local: Endpoint = ANY, *, iss: int | None = None
@@ -133,13 +135,8 @@ class SocketTable(LocalDelivery):
         Raises OSError: ENETUNREACH or the error of a rejecting route, EADDRNOTAVAIL (address not
         ours, no port left), EADDRINUSE, ENOBUFS.
         """
-        if local.ip and not self._ns.is_local(local.ip):
-            raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
-        source = local.ip or self._ns.source_address(remote.ip)
-        if source is None or (
-            local.ip and self._ns.route_rejection(remote.ip, local.ip) is not None
-        ):
-            raise unreachable_error(self._ns, remote.ip, local.ip)
+        check_local(self._ns, local.ip)
+        source = self._source_for(local.ip, remote.ip)
         if len(self._connections) >= MAX_CONNECTIONS:
             raise OSError(errno.ENOBUFS, "No buffer space available")
         port = local.port
@@ -168,13 +165,21 @@ class SocketTable(LocalDelivery):
         connection.connect()
         return connection
 
+    def _source_for(self, bound: int, dst: int) -> int:
+        if LOOPBACK6 in (bound, dst):
+            return source_for_ipv6(self._ns, bound, dst)
+        source = bound or self._ns.source_address(dst)
+        if source is None or (bound and self._ns.route_rejection(dst, bound) is not None):
+            raise unreachable_error(self._ns, dst, bound)
+        return source
+
     def _is_in_use(self, key: Key) -> bool:
         """True if a connection has this key, unless tcp_tw_reuse frees it (tcp_twsk_unique)."""
         old = self._connections.get(key)
         if old is None:
             return False
         mode = self.settings.tw_reuse
-        if not mode or (mode == 2 and not self._ns.is_local(key[2])):
+        if not mode or (mode == 2 and key[2] != LOOPBACK6 and not self._ns.is_local(key[2])):
             return True
         return old.time_wait_age(self._clock()) < TIME_WAIT_REUSE_DELAY_S
 
@@ -195,7 +200,8 @@ class SocketTable(LocalDelivery):
 
     def _new_connection(self, key: Key, iss: int | None = None) -> TcpConnection:
         local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
-        mss = max(MIN_MSS, min(self._ns.route_mtu(remote.ip, local.ip), MAX_PACKET) - 40)
+        mtu = MAX_PACKET if remote.ip == LOOPBACK6 else self._ns.route_mtu(remote.ip, local.ip)
+        mss = max(MIN_MSS, min(mtu, MAX_PACKET) - 40)
         connection = TcpConnection(
             local,
             remote,
@@ -271,7 +277,28 @@ class SocketTable(LocalDelivery):
 
     def _listener_of(self, key: Key) -> TcpListener | None:
         listeners = self._listeners
-        return listeners.get(Endpoint(key[0], key[1])) or listeners.get(Endpoint(0, key[1]))
+        found = listeners.get(Endpoint(key[0], key[1]))
+        if found is None:
+            found = listeners.get(Endpoint(0, key[1]))
+            if key[0] == LOOPBACK6 and found is not None and not found.dual_stack:
+                return None
+        return found
+
+    def _loop_back(self, key: Key, segment: Segment) -> None:
+        """Deliver a segment that was sent to ::1; ``key`` is that of its sender."""
+        key = (key[2], key[3], key[0], key[1])
+        self._segments_in += 1
+        connection = self._connections.get(key)
+        if connection is not None and connection.state is State.TIME_WAIT and segment.flags == SYN:
+            self._forget(connection)
+            connection = None
+        if connection is None:
+            self._deliver_to_listener(key, segment, None)
+        elif connection.state is State.SYN_RECEIVED:
+            self._deliver_to_half_open(key, connection, segment)
+        else:
+            connection.receive_segment(segment, now=self._clock())
+            self._touch(connection)
 
     def _deliver_to_listener(self, key: Key, segment: Segment, iss: int | None) -> Drop | None:
         listener = self._listener_of(key)
@@ -329,6 +356,9 @@ class SocketTable(LocalDelivery):
         self._ident = (self._ident + 1) & 0xFFFF
         self.mib["TcpOutRsts"] += 1
         self._segments_out += 1
+        if key[0] == LOOPBACK6:
+            self._loop_back(key, reset)
+            return
         self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, reset))
         self._poke()
 
@@ -419,6 +449,9 @@ class SocketTable(LocalDelivery):
             self._ident = (self._ident + 1) & 0xFFFF
             size = segment.gso_size
             self._segments_out += -(-len(segment.payload) // size) if size else 1
+            if dst == LOOPBACK6:
+                self._loop_back((src, sport, dst, dport), segment)
+                continue
             packet = emit_packet(src, dst, sport, dport, self._ident, segment)
             drop = self._ns.output(packet, gso_size=segment.gso_size)
             if drop is not None and (drop.icmp is not None or drop.mtu):

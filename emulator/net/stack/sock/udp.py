@@ -6,8 +6,9 @@ import errno
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.net.addr import LOOPBACK6
 from podwire.emulator.net.stack.packet import Drop, DropReason, IcmpError
-from podwire.emulator.net.stack.sock.ports import pick_port
+from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
 from podwire.emulator.net.stack.sock.tcp import Endpoint, icmp_errno
 from podwire.emulator.net.wire import ipv4, udp
 
@@ -72,6 +73,7 @@ class UdpSocket:
         "_queued_bytes",
         "_sockets",
         "drops",
+        "dual_stack",
         "error",
         "local",
         "notify",
@@ -86,6 +88,7 @@ class UdpSocket:
         self.local = local
         self.remote = remote
         self.notify: Callable[[], None] = _nothing
+        self.dual_stack = False  # on all addresses: whether that includes ::1
         self.error = 0
         self.drops = 0
         self.owner: Owner | None = None
@@ -128,7 +131,10 @@ class UdpSocket:
         target = to or self.remote
         if target is None:
             raise OSError(errno.EDESTADDRREQ, "Destination address required")
-        self._sockets.transmit(self.local, target, data, ttl)
+        if target.ip == LOOPBACK6 or self.local.ip == LOOPBACK6:
+            self._sockets.loop_back(self, target, data, ttl)
+        else:
+            self._sockets.transmit(self.local, target, data, ttl)
 
     def close(self) -> None:
         """Free the port; queued datagrams are lost."""
@@ -160,9 +166,10 @@ class UdpSockets:
 
         Raises OSError: EADDRINUSE, EADDRNOTAVAIL, ENETUNREACH, EAGAIN (no ephemeral port left).
         """
-        if ip and not self._ns.is_local(ip):
-            raise OSError(errno.EADDRNOTAVAIL, "Cannot assign requested address")
-        if remote is not None and not ip:
+        check_local(self._ns, ip)
+        if remote is not None and LOOPBACK6 in (ip, remote.ip):
+            ip = source_for_ipv6(self._ns, ip, remote.ip)
+        elif remote is not None and not ip:
             source = self._ns.source_address(remote.ip)
             if source is None:
                 raise unreachable_error(self._ns, remote.ip)
@@ -182,7 +189,9 @@ class UdpSockets:
 
     def _taken(self, ip: int, port: int) -> bool:
         return any(
-            not ip or not other.local.ip or other.local.ip == ip
+            other.local.ip == ip
+            or (not ip and other.local.ip != LOOPBACK6)
+            or (not other.local.ip and (ip != LOOPBACK6 or other.dual_stack))
             for other in self._by_port.get(port, ())
         )
 
@@ -258,6 +267,21 @@ class UdpSockets:
             if error and not (report.icmp_type == 3 and report.code == 4):
                 sock.error = error
                 sock.notify()
+
+    def loop_back(self, sender: UdpSocket, remote: Endpoint, data: bytes, ttl: int) -> None:
+        """Pass a datagram for ::1 to its socket."""
+        if len(data) > MAX_PAYLOAD:
+            raise OSError(errno.EMSGSIZE, "Message too long")
+        source = Endpoint(source_for_ipv6(self._ns, sender.local.ip, remote.ip), sender.local.port)
+        sender.dual_stack = True
+        for sock in reversed(self._by_port.get(remote.port, [])):
+            is_bound = sock.local.ip == LOOPBACK6 or (not sock.local.ip and sock.dual_stack)
+            if is_bound and sock.remote in (None, source):
+                sock.put(Datagram(data, source, ttl))
+                return
+        if sender.remote is not None:
+            sender.error = errno.ECONNREFUSED
+            sender.notify()
 
     def transmit(self, local: Endpoint, remote: Endpoint, data: bytes, ttl: int) -> None:
         """Build and send one datagram, fragmented by the namespace if it is too big."""

@@ -89,7 +89,7 @@ async def run(ctx: ContainerContext, options: Options) -> int:
     port, http_port = options.number("port"), options.number("http-port")
     try:
         server = await ctx.network.create_server(
-            lambda: HealthProtocol(is_serving, now, connections), "0.0.0.0", port
+            lambda: HealthProtocol(is_serving, now, connections), "::", port
         )
     except OSError as error:
         failed = listen_failed("tcp", port, error)

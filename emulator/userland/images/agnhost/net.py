@@ -142,7 +142,7 @@ class _Runners:
             else:
                 accepted.set_result(writer)
 
-        server = await self._ctx.network.start_server(connected, host or "0.0.0.0", port)
+        server = await self._ctx.network.start_server(connected, host or "::", port)
         try:
             note(f"# closewait.go:100: Server listening on {options.LocalAddr}")
             writer = await accepted

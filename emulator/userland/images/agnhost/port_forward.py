@@ -137,7 +137,7 @@ async def tcp_reset(ctx: ContainerContext, options: Options) -> int:
     """Reset all connections until SIGTERM."""
     port = options.number("port")
     try:
-        server = await ctx.network.create_server(lambda: _Resetting(ctx), "0.0.0.0", port)
+        server = await ctx.network.create_server(lambda: _Resetting(ctx), "::", port)
     except OSError as error:
         return fatal(ctx, f"Error from net.Listen(): {listen_failed('tcp', port, error)}")
     log(ctx, f"Serving on port {port}.")

@@ -69,7 +69,7 @@ async def _serve_udp(ctx: ContainerContext, port: int, text: str) -> None:
     try:
         transport, _ = await ctx.network.create_datagram_endpoint(
             lambda: DatagramResponder(lambda data, client: text.encode()),
-            local_addr=("0.0.0.0", port),
+            local_addr=("::", port),
         )
     except OSError as error:
         failed = listen_failed("udp", port, error)

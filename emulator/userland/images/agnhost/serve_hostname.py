@@ -73,10 +73,10 @@ async def _serve_raw(ctx: ContainerContext, options: Options, port: int) -> int:
     servers: list[asyncio.AbstractServer | asyncio.DatagramTransport] = []
     try:
         if options.is_set("tcp"):
-            servers.append(await ctx.network.start_server(over_tcp, "0.0.0.0", port))
+            servers.append(await ctx.network.start_server(over_tcp, "::", port))
         if options.is_set("udp"):
             transport, _ = await ctx.network.create_datagram_endpoint(
-                lambda: DatagramResponder(over_udp), local_addr=("0.0.0.0", port)
+                lambda: DatagramResponder(over_udp), local_addr=("::", port)
             )
             servers.append(transport)
         await ctx.stop.wait()

@@ -142,8 +142,10 @@ class _Builder:
                 self._warn(str(directive.error('"http2" is not emulated, ignored')))
             elif option != "ssl" and not _LISTEN_OPTIONS.fullmatch(option):
                 raise directive.error(f'invalid parameter "{option}"')
-        # Pods have no IPv6; an address [::] has no effect, unless it also covers IPv4.
+        # The only IPv6 address of a pod is ::1, which the IPv4 wildcard of the same port serves.
         if text.startswith("["):
+            if match := re.fullmatch(r"\[::1?\](?::([0-9]{1,5}))?", text):
+                self._config.ipv6_ports.add(int(match[1] or 80))
             if "ipv6only=off" not in options:
                 return
             text = ANY_ADDRESS + text.partition("]")[2]

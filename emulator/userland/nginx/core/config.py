@@ -79,6 +79,7 @@ class Config:
     compiler: Compiler
     servers: list[Server] = field(default_factory=list)
     listens: dict[Listen, list[Server]] = field(default_factory=dict)
+    ipv6_ports: set[int] = field(default_factory=set)
     groups: dict[str, Directive] = field(default_factory=dict)
     # Groups of one server each, that ``proxy_pass http://host`` makes.
     single: dict[str, Name] = field(default_factory=dict)

@@ -461,3 +461,50 @@ async def test_a_multipath_route_is_typed_and_shown(tmp_path: Path) -> None:
             "\tnexthop via 10.9.0.2 dev d0 weight 1 ",
             "\tnexthop via 10.9.0.3 dev d0 weight 1 ",
         ]
+
+
+@pytest.mark.parametrize(
+    ("listens", "connects", "arrives"),
+    [
+        ("::1", "::1", True),
+        ("::", "::1", True),
+        ("::", "127.0.0.1", True),
+        ("::1", "127.0.0.1", False),
+        ("0.0.0.0", "::1", False),
+        ("127.0.0.1", "::1", False),
+        ("-u ::1", "-u ::1", True),
+        ("-u ::", "-u ::1", True),
+        ("-u 0.0.0.0", "-u ::1", False),
+    ],
+)
+async def test_ipv6_loopback_is_a_separate_address(
+    tmp_path: Path, listens: str, connects: str, arrives: bool
+) -> None:
+    with a_node(tmp_path) as node:
+        script = (
+            f"nc -l {listens} 80 >/got & until ss -Htuln | grep -q :80; do sleep 0.001; done; "
+            f"echo hello | nc -w 0.2 {connects} 80; kill $! 2>/dev/null; cat /got"
+        )
+        _, out, err = await node.run(script)
+        assert out == ("hello\n" if arrives else "")
+        assert ("Connection refused" in err) == (not arrives and "-u" not in connects)
+
+
+async def test_ipv6_ping_needs_lo_and_ignores_iptables(tmp_path: Path) -> None:
+    with a_node(tmp_path) as node:
+        shown = await node.out("iptables -A INPUT -j DROP; ping -c 1 ::1")
+        assert shown.startswith("PING ::1(::1) 56 data bytes\n64 bytes from ::1: icmp_seq=1 ttl=64")
+        status, _, err = await node.run("ip netns add a; ip netns exec a ping -c 1 ::1")
+        assert (status, err) == (2, "ping: connect: Cannot assign requested address\n")
+
+
+async def test_sysctl_reads_files_and_prefixes(tmp_path: Path) -> None:
+    with a_node(tmp_path) as node:
+        await node.out("printf '# ports\\nnet.ipv4.ip_local_reserved_ports = 9,1-3,4\\n' > /a.conf")
+        assert await node.out("sysctl -q -p /a.conf") == ""
+        assert await node.out("sysctl -n -r reserved net.ipv4") == "1-4,9\n"
+        status, _, err = await node.run("sysctl -w net.ipv4.ip_default_ttl=9")
+        assert (status, err) == (
+            255,
+            'sysctl: setting key "net.ipv4.ip_default_ttl": not emulated\n',
+        )

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.addr import join_host_port, parse_address
 from podwire.emulator.net.aio.stack_transport import MAX_PORT
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
@@ -28,10 +28,10 @@ MAX_DATAGRAMS: Final = 256
 MAX_WAITING: Final = 128
 # How long a UDP scan waits for an ICMP error without -w.
 _SCAN_S: Final = 3.0
-# There is only IPv4 (-4), and -N is implied, except for a listener whose input is empty.
+# -N is implied, except for a listener whose input is empty.
 _SYNTAX: Final = Syntax(
-    "4 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= u|udp v|verbose w|wait= z",
-    missing="6 b C c D e F f h I i M m O o P r S T t U V W X x Z exec sh-exec ssl send-only",
+    "4 6 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= u|udp v|verbose w|wait= z",
+    missing="b C c D e F f h I i M m O o P r S T t U V W X x Z exec sh-exec ssl send-only",
 )
 
 
@@ -92,8 +92,12 @@ def _port(ctx: ShellContext, text: str) -> int:
 async def _address(ctx: ShellContext, options: _Options, host: str, port: str) -> str:
     try:
         if "n" in options.flags:
-            parse_ip(host)
-        return await resolve(ctx, host)
+            parse_address(host)
+        is_ipv6 = "6" in options.flags
+        address = "::1" if is_ipv6 and host == "localhost" else await resolve(ctx, host)
+        if ("4" if ":" in address else "6") in options.flags:
+            raise ResolveError(host)
+        return address
     except (ResolveError, UsageError):
         if ctx.style == "busybox":
             raise UsageError(f"bad address '{host}'") from None
@@ -241,7 +245,12 @@ async def _serve(ctx: ShellContext, options: _Options, operands: list[str]) -> i
     if "z" in options.flags:
         raise OptionError("cannot use -z and -l")
     port = _port(ctx, words[-1])
-    host = words[0] if len(words) == 2 else options.source or "0.0.0.0"
+    anywhere = (
+        "::"
+        if "6" in options.flags or (ctx.style == "busybox" and "4" not in options.flags)
+        else "0.0.0.0"
+    )
+    host = words[0] if len(words) == 2 else options.source or anywhere
     local = await _address(ctx, options, host, words[-1]), port
     try:
         return await (_listen_udp if "u" in options.flags else _listen)(ctx, options, local)
@@ -255,7 +264,7 @@ async def _serve(ctx: ShellContext, options: _Options, operands: list[str]) -> i
 
 def _log_listening(ctx: ShellContext, options: _Options, local: tuple[str, int]) -> None:
     if "v" in options.flags and ctx.style == "busybox":
-        ctx.err(f"listening on {local[0]}:{local[1]} ...\n")
+        ctx.err(f"listening on {join_host_port(*local)} ...\n")
     elif "v" in options.flags:
         ctx.err(f"{'Bound' if 'u' in options.flags else 'Listening'} on {local[0]} {local[1]}\n")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import IP_MAX, format_ip
 from podwire.emulator.net.stack.show.proc_net import inode_of, timer_of, uid_of
 from podwire.emulator.net.stack.sock.render import NETSTAT_STATES
 from podwire.emulator.net.stack.sock.tcp_state import State
@@ -82,10 +82,13 @@ def _sockets(ctx: ShellContext, flags: set[str]) -> Iterator[str]:
         is_server = tcp.state in (State.LISTEN, State.CLOSED)
         if proto not in protocols or ("a" not in flags and is_server != ("l" in flags)):
             continue
+        shown = f"{proto}6" if tcp.local.ip > IP_MAX else proto
+        if "4" in flags and shown != proto:
+            continue
         # For a listening socket, ss shows the backlog as Send-Q, and netstat shows 0.
         send_queue = 0 if is_server else tcp.send_queue
         line = (
-            f"{proto:<5} {tcp.receive_queue:>6} {send_queue:>6} {end(proto, tcp.local)} "
+            f"{shown:<5} {tcp.receive_queue:>6} {send_queue:>6} {end(proto, tcp.local)} "
             f"{end(proto, tcp.remote)} {NETSTAT_STATES[tcp.state]:<11}"
         )
         if "e" in flags:

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
 from podwire.emulator.userland.shell.commands.net.probes import require_route_through
@@ -33,7 +33,7 @@ LAST_ANSWER_WAIT_S = 10.0
 MIN_INTERVAL_S = 0.002
 MAX_PAYLOAD = 65507
 # Errors of the connect(2) with which ping finds its source address, if there is no route.
-_OF_CONNECT = (errno.ENETUNREACH, errno.EINVAL, errno.EHOSTUNREACH)
+_OF_CONNECT = (errno.ENETUNREACH, errno.EINVAL, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL)
 _NOT_PERMITTED: Final = (
     "ping: Do you want to ping broadcast? Then -b. If not, check your local firewall rules\n"
 )
@@ -90,8 +90,8 @@ _ERRORS = {
 
 # Addresses are always numeric (-n).
 SYNTAX: Final = Syntax(
-    "4 a A b c= D i= I= M= n O p= q s= t= w= W=",
-    missing="6 B C d e f F l L m N Q r R S T U v V",
+    "4 6 a A b c= D i= I= M= n O p= q s= t= w= W=",
+    missing="B C d e f F l L m N Q r R S T U v V",
     most=1,
 )
 MAX_PATTERN_BYTES: Final = 16
@@ -114,7 +114,7 @@ class Options:
     discovery: str = "want"
     source: str = ""
     pattern: bytes = b""
-    # Those of -a (bell), -A (adaptive interval), -D (timestamps) and -O (report missing replies).
+    # Those of -4, -6, -a (bell), -A (adaptive interval), -D (timestamps) and -O (missing replies).
     flags: frozenset[str] = frozenset()
 
 
@@ -122,7 +122,7 @@ def parse_options(argv: list[str]) -> Options:
     """Parse the command line; raises UsageError with ping's message."""
     args = SYNTAX.parse(argv)
     options = Options("".join(args.operands), quiet="q" in args, broadcast="b" in args)
-    options.flags = frozenset(args.flags.intersection("aADO"))
+    options.flags = frozenset(args.flags.intersection("46aADO"))
     for letter, value in args.options:
         if letter in "ciwWstIMp":
             _value(options, letter, value)
@@ -269,12 +269,22 @@ async def ping(ctx: ShellContext, argv: list[str]) -> int:
             return 1
         ctx.err(f"ping: {options.host}: Name or service not known\n")
         return 2
-    if not busybox and _is_broadcast(ctx, parse_ip(address)):
+    if "6" in options.flags and options.host == "localhost":
+        address = "::1"
+    is_ipv6 = ":" in address
+    if ("4" if is_ipv6 else "6") in options.flags:
+        ctx.err(f"ping: {options.host}: Address family for hostname not supported\n")
+        return 1 if busybox else 2
+    if is_ipv6:
+        if options.source or options.discovery != "want":
+            raise not_emulated("-I or -M with IPv6")
+        address = "::1"
+    elif not busybox and _is_broadcast(ctx, parse_ip(address)):
         if not options.broadcast:
             ctx.err(_NOT_PERMITTED)
             return 2
         ctx.err("WARNING: pinging broadcast address\n")
-    source = _source_address(ctx, options.source, parse_ip(address))
+    source = _source_address(ctx, options.source, parse_address(address))
     if options.pattern and not busybox and not options.quiet:
         ctx.out(f"PATTERN: 0x{options.pattern.hex()}\n")
     try:
@@ -369,6 +379,9 @@ class _Session:
         head = f"PING {host} ({self._address})" + (f" from {self._source}" if self._source else "")
         if self._busybox:
             self._ctx.out(f"{head}: {size} data bytes\n")
+            return
+        if ":" in self._address:
+            self._ctx.out(f"PING {host}({self._address}) {size} data bytes\n")
             return
         if self._source:
             head += f" {self._options.source if self._options.source != self._source else ''}:"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.net.addr import IP_MAX
 from podwire.emulator.net.stack.show.proc_net import inode_of, socket_counts, timer_of, uid_of
 from podwire.emulator.net.stack.sock.congestion import INITIAL_SSTHRESH
 from podwire.emulator.net.stack.sock.render import render_ss
@@ -66,6 +67,7 @@ async def ss(ctx: ShellContext, argv: list[str]) -> int:
             opened[owner.pid] += 1
             users = f' users:(("{owner.name}",pid={owner.pid},fd={descriptor}))'
         is_wanted = not protocols or info.proto in protocols
+        is_wanted &= "4" not in flags or info.tcp.local.ip <= IP_MAX
         if is_wanted and info.tcp.state in states and matches(info.tcp):
             infos.append(info)
             details.append(users + _details(ctx, info, flags))

@@ -8,7 +8,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import mask_of, parse_ip
+from podwire.emulator.net.addr import IP_MAX, mask_of, parse_ip
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.options import OptionError, not_emulated
@@ -159,7 +159,8 @@ class _Parser:
 
         def matches(info: TcpInfo) -> bool:
             end = info.local if is_local else info.remote
-            return not (end.ip ^ ip) & mask and port in (None, end.port)
+            is_inside = not length or (end.ip <= IP_MAX and not (end.ip ^ ip) & mask)
+            return is_inside and port in (None, end.port)
 
         return matches
 
