@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.ip.address import address
@@ -24,6 +24,9 @@ from podwire.emulator.userland.shell.commands.ip.rule import rule
 from podwire.emulator.userland.shell.commands.ip.tunnel import tunnel
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.run import run_command
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.netns import NetNs
 
 USAGE = """Usage: ip [ OPTIONS ] OBJECT { COMMAND | help }
        ip [ -force ] -batch filename
@@ -149,7 +152,7 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
         if not options.words:
             ctx.err(COMMAND.usage_for(ctx))
             return 1 if ctx.style == "busybox" else 255
-        ns = ctx.kernel.netns(options.netns) if options.netns else ctx.ns
+        ns = _find_netns(ctx, options.netns) if options.netns else ctx.ns
         name = options.words[0]
         found = next((each for each in _OBJECTS if each.startswith(name)), "")
         if not found and is_verb(name, *_OTHER_OBJECTS):
@@ -189,6 +192,13 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
     return 0
 
 
+def _find_netns(ctx: ShellContext, name: str) -> NetNs:
+    try:
+        return ctx.kernel.netns(name)
+    except UsageError as error:
+        raise CommandError(str(error)) from None
+
+
 async def _netns(request: Request) -> int:
     ctx, verb, words = request.ctx, request.verb, request.words
     is_listing = is_verb(verb, "list", "show", "lst")
@@ -208,10 +218,13 @@ async def _netns(request: Request) -> int:
         if len(words) < 2:
             raise CommandError("No command specified" if words else "No netns name specified")
         inner = ctx.subshell()
-        inner.ns = ctx.kernel.netns(words[0])
+        inner.ns = _find_netns(ctx, words[0])
         inner.network = type(ctx.network)(inner.ns, ctx.network.loop)
         return await run_command(inner, words[1:])
     elif is_verb(verb, "add") and words:
+        if words[0] in ctx.kernel.netns_names():
+            path = f"/run/netns/{words[0]}"
+            raise CommandError(f'Cannot create namespace file "{path}": File exists', 1)
         ctx.kernel.netns_add(words[0])
     elif is_verb(verb, "delete") and words:
         ctx.kernel.netns_del(words[0])

@@ -53,7 +53,7 @@ async def bridge(ctx: ShellContext, argv: list[str]) -> int:
         return error.code
     except UsageError as error:
         ctx.err(f"{error}\n")
-        return 1 if str(error).startswith("Cannot find") else 2
+        return 1 if str(error).startswith("Cannot find") else 255
     return 0
 
 
