@@ -160,6 +160,7 @@ class StackPing:
 
     def __init__(self, sock: PingSocket) -> None:
         self._socket = sock
+        self.ident = sock.ident
         self._arrived = asyncio.Event()
         self._now = asyncio.get_running_loop().time
         # When each answer in the socket's queue came.

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_address, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType
+from podwire.emulator.net.stack.packet import ICMP, Packet
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
+from podwire.emulator.net.wire import icmpv4
 from podwire.emulator.userland.shell.commands.net.probes import require_route_through
 from podwire.emulator.userland.shell.context import (
     Command,
@@ -342,6 +344,26 @@ class _Session:
         self._failed = 0
 
     async def run(self) -> int:
+        listeners = self._ctx.ns.icmp.redirect_listeners
+        listeners.append(self._on_redirect)
+        try:
+            return await self._run()
+        finally:
+            listeners.remove(self._on_redirect)
+
+    def _on_redirect(self, packet: Packet, quoted: Packet) -> None:
+        data, at = quoted.data, quoted.header_len
+        if self._busybox or self._options.quiet or quoted.payload_len < icmpv4.HEADER_LEN:
+            return
+        if quoted.proto == ICMP and icmpv4.ident_of(data, at) == self._sock.ident:
+            gateway = format_ip(icmpv4.gateway_of(packet.data, packet.header_len))
+            start = f"From {format_ip(packet.src)}: icmp_seq={icmpv4.seq_of(data, at)}"
+            # The first one may arrive before the header is printed.
+            asyncio.get_running_loop().call_soon(
+                self._print, f"{start} Redirect Host(New nexthop: {gateway})"
+            )
+
+    async def _run(self) -> int:
         ctx, options = self._ctx, self._options
         first = ctx.clock.monotonic()
         too_long: PacketTooLongError | None = None
