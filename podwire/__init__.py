@@ -33,7 +33,14 @@ if TYPE_CHECKING:
         Snapshot,
         StateChanged,
     )
-    from podwire.emulator.net.faults import Fault, Impairment, LinkFault, ProcessFault, Target
+    from podwire.emulator.net.faults import (
+        Fault,
+        Impairment,
+        Incident,
+        LinkFault,
+        ProcessFault,
+        Target,
+    )
     from podwire.emulator.net.sim.loop import NotSimulatedError
     from podwire.emulator.net.topology import (
         ActiveFault,
@@ -72,6 +79,7 @@ __all__ = [
     "FaultRetargeted",
     "Hop",
     "Impairment",
+    "Incident",
     "Interface",
     "Kind",
     "Link",
@@ -113,7 +121,7 @@ _SOURCES = {
         "AddressMoved Event FaultAdded FaultRemoved FaultRetargeted MachineAdded MachineChanged"
         " MachineRemoved Snapshot StateChanged"
     ),
-    "emulator.net.faults": "Fault Impairment LinkFault ProcessFault Target",
+    "emulator.net.faults": "Fault Impairment Incident LinkFault ProcessFault Target",
     "emulator.net.sim.loop": "NotSimulatedError",
     "emulator.net.topology": (
         "ActiveFault Address Interface Kind Link Machine Segment State Topology"

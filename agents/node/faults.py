@@ -16,7 +16,7 @@ from podwire.agents.node.fault_store import broadcast
 from podwire.agents.node.program_faults import ProgramFaults
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
-from podwire.emulator.net.faults import MACHINE, Target, machine, machine_links, pod_links
+from podwire.emulator.net.faults import MACHINE, Incident, Target, machine, machine_links, pod_links
 from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 from podwire.emulator.net.topology import Machine
 
@@ -122,6 +122,7 @@ class NodeFaults:
             self._topology = dataclasses.replace(topology, machines=everyone)
         self._links.apply(machine_links(state.faults), self._topology)
         self.programs.apply(state.faults)
+        self._apply_incidents()
         faults, applied = pod_links(state.faults), kernel.pod_impairments
         if faults != (() if applied is None else applied.faults):
             kernel.pod_impairments = PodImpairments(kernel, faults) if faults else None
@@ -129,6 +130,17 @@ class NodeFaults:
             # The sender of the faults passes this report on.
             self._set_members(tuple(self._members()))
         self._set_endpoints()
+
+    def _apply_incidents(self) -> None:
+        probabilities = {
+            fault.name: fault.probability
+            for fault in self._state.faults
+            if isinstance(fault, Incident) and fault.machine == self._config.name
+        }
+        if probabilities or self._kernel.root.netfilter.conntrack.incidents is not None:
+            from podwire.emulator.net.stack import incidents  # few clusters have such a fault
+
+            incidents.apply(self._kernel.root, probabilities)
 
     def _update_members(self) -> bool:
         members = tuple(self._members())

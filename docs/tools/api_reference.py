@@ -50,6 +50,7 @@ RESULTS: Final = (
     topology.ActiveFault,
     faults.LinkFault,
     faults.ProcessFault,
+    faults.Incident,
     faults.Target,
     faults.Impairment,
     *get_args(events.Event),

@@ -34,7 +34,7 @@ class _Parser(argparse.ArgumentParser):
 _MODULES: Final = {
     **{name: f"lifecycle.{name}" for name in ("up", "down", "start", "stop", "status", "nodes")},
     **{name: f"lifecycle.{name}" for name in ("demo", "doctor")},
-    **{name: f"faults.{name}" for name in ("cut", "impair", "heal")},
+    **{name: f"faults.{name}" for name in ("cut", "impair", "incident", "heal")},
     **dict.fromkeys(("crash", "poweroff", "hang", "slow"), "faults.fail"),
     **{name: f"components.{name}" for name in ("etcd", "controlplane", "node")},
 }
@@ -77,7 +77,8 @@ SUBCOMMANDS: Final = {
     "poweroff": "power off nodes: they stop responding, and stay down until healed",
     "hang": "freeze nodes or programs: they stop responding, and resume when healed",
     "slow": "delay the responses of nodes or programs until they are healed",
-    "heal": "undo the faults of cut, impair, crash, poweroff, hang and slow",
+    "incident": "give nodes a well-known kernel bug, such as the race behind 5-second DNS lookups",
+    "heal": "undo the faults of cut, impair, crash, poweroff, hang, slow and incident",
     "nodes": "add nodes to a running cluster, or remove them",
     "doctor": "check that the host meets Podwire's requirements",
     "images": "list, load, pull and remove the images that pods can run",

@@ -1,8 +1,9 @@
 """Faults as values: what is broken, what packets suffer as a result, and the JSON form.
 
 A ``LinkFault`` impairs the packets between two groups of targets.  A ``ProcessFault`` stops or
-slows a machine or one of its programs.  ``impairments`` is the only function that decides what a
-packet between two endpoints suffers.  Everything here is pure.
+slows a machine or one of its programs.  An ``Incident`` gives a node a well-known kernel bug.
+``impairments`` is the only function that decides what a packet between two endpoints suffers.
+Everything here is pure.
 """
 
 from __future__ import annotations
@@ -32,6 +33,16 @@ _STATES: Final = {CRASH: "has crashed", POWEROFF: "is powered off", HANG: "hangs
 KUBE_PROXY: Final = "kube-proxy"
 DNS: Final = "dns"
 _DNS_PORT: Final = 53
+
+# Incidents, and the packets that a node with one loses.
+DNS_RACE: Final = "dns-race"
+SNAT_RACE: Final = "snat-race"
+VXLAN_CHECKSUM: Final = "vxlan-checksum"
+INCIDENTS: Final = {
+    DNS_RACE: "the second of two parallel DNS queries to a Service",
+    SNAT_RACE: "the first packet of a connection with source NAT but without --random-fully",
+    VXLAN_CHECKSUM: "its own packets to Services through a VXLAN device with checksum offload",
+}
 
 
 class Impairment(NamedTuple):
@@ -204,7 +215,23 @@ class ProcessFault:
         return f"{self.machine} {_STATES[self.kind]}"
 
 
-Fault = LinkFault | ProcessFault
+@dataclass(frozen=True, slots=True)
+class Incident:
+    """A well-known kernel bug on the node ``machine``.
+
+    ``name`` is ``dns-race``, ``snat-race`` or ``vxlan-checksum``.  ``probability`` is the
+    percentage of the susceptible packets that are lost.
+    """
+
+    name: str
+    machine: str
+    probability: float = 100
+
+    def __str__(self) -> str:
+        return f"{self.machine} has the incident {self.name} (probability {self.probability:g} %)"
+
+
+Fault = LinkFault | ProcessFault | Incident
 
 
 def _ms(seconds: float) -> str:
@@ -234,7 +261,11 @@ def machine_links(faults: Iterable[Fault]) -> tuple[LinkFault, ...]:
 
 def pod_links(faults: Iterable[Fault]) -> tuple[LinkFault, ...]:
     """Return the faults that apply at the interfaces of pods, including those of cluster DNS."""
-    links = (each if isinstance(each, LinkFault) else each.as_link_fault() for each in faults)
+    links = (
+        each if isinstance(each, LinkFault) else each.as_link_fault()
+        for each in faults
+        if not isinstance(each, Incident)
+    )
     return tuple(link for link in links if link.involves_pods)
 
 
@@ -243,6 +274,10 @@ def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any
 
     ``pods`` are the names and addresses of the pods that it affects now.
     """
+    if isinstance(fault, Incident):
+        # Readers of the list expect the keys of a link fault in every entry.
+        unimpaired = to_json(LinkFault(machines(fault.machine), (), Impairment()))
+        return unimpaired | {"incident": fault.name, "probability": fault.probability}
     link = fault if isinstance(fault, LinkFault) else fault.as_link_fault()
     value: dict[str, Any] = {
         "machines": [*map(str, link.near)],
@@ -285,6 +320,8 @@ def machine_faults(entries: Iterable[Mapping[str, Any]]) -> list[ProcessFault]:
 
 
 def _parse(value: Mapping[str, Any]) -> Fault:
+    if "incident" in value:
+        return Incident(value["incident"], value["machines"][0], value["probability"])
     program, delay_s = value.get("program", ""), value.get("delay_s", 0)
     if program or "kind" in value:
         kind = value.get("kind") or (SLOW if delay_s else CRASH)

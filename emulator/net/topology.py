@@ -175,7 +175,7 @@ class Link:
 class ActiveFault:
     """A fault, and the pods that it currently affects as pairs of name and address.
 
-    ``fault`` is a ``LinkFault`` or a ``ProcessFault``; ``str()`` describes it.
+    ``fault`` is a ``LinkFault``, a ``ProcessFault`` or an ``Incident``; ``str()`` describes it.
     ``unmatched`` names its targets that currently have no running pod.
     """
 

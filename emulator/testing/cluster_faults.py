@@ -195,6 +195,26 @@ class ClusterFaults(ClusterObjects):
         return self._process_fault(machine, SLOW, delay)
 
     @fault
+    @contextlib.asynccontextmanager
+    async def incident(
+        self, name: str, nodes: str | None = None, *, probability: float = 100
+    ) -> AsyncGenerator[None]:
+        """Give nodes a kernel bug during an ``async with`` block, like ``podwire incident``.
+
+        ``name`` is ``dns-race``, ``snat-race`` or ``vxlan-checksum``.  ``nodes`` is a
+        comma-separated list; the default is all current nodes.  ``probability`` is the percentage
+        of the susceptible packets that are lost.  In nested blocks, the innermost one applies.
+
+        Raises ``UsageError`` for an unknown name or node, or a probability out of range.
+        """
+        check_text("incident", name, "pass one name")
+        if nodes is not None:
+            check_text("incident", nodes, "separate several names with commas: 'node-0,node-1'")
+        injector = await self._machines.injector(self._api.client)
+        async with self._during(injector, injector.plan_incident(name, nodes, probability)):
+            yield
+
+    @fault
     def schedule(self, timetable: Timetable) -> AbstractAsyncContextManager[None]:
         """Inject faults at scheduled times during an ``async with`` block.
 

@@ -318,6 +318,12 @@ class SyncCluster:
         """Degrade a link during a ``with`` block; see ``Cluster.impair``."""
         return self._within(lambda: self._cluster.impair(near, far, **impairment))
 
+    def incident(
+        self, name: str, nodes: str | None = None, *, probability: float = 100
+    ) -> AbstractContextManager[None]:
+        """Give nodes a kernel bug during a ``with`` block; see ``Cluster.incident``."""
+        return self._within(lambda: self._cluster.incident(name, nodes, probability=probability))
+
     def crash(self, machine: str) -> AbstractContextManager[None]:
         """Kill a node, server or program for a ``with`` block; see ``Cluster.crash``."""
         return self._within(lambda: self._cluster.crash(machine))

@@ -30,7 +30,7 @@ from podwire.emulator.kube.apimachinery.names import port_name
 from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
 from podwire.emulator.net.addr import format_ip, is_port, parse_ip
-from podwire.emulator.net.faults import SLOW, ProcessFault
+from podwire.emulator.net.faults import SLOW, Incident, ProcessFault
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
@@ -157,6 +157,8 @@ def _unseen_faults(faults: Iterable[Fault]) -> Iterator[str]:
                 yield f"{fault} (podwire heal)"
             elif fault.kind == SLOW or fault.machine in ("controlplane", "etcd"):
                 yield fault.with_remedy()
+        elif isinstance(fault, Incident):
+            yield f"{fault} (podwire heal)"
 
 
 async def _follow(

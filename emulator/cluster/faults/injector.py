@@ -20,11 +20,13 @@ from podwire.emulator.cluster.faults.targets import (
 from podwire.emulator.net.faults import (
     DNS,
     DNS_PODS,
+    INCIDENTS,
     KUBE_PROXY,
     MACHINE,
     POD,
     POWEROFF,
     SLOW,
+    Incident,
     LinkFault,
     ProcessFault,
     Target,
@@ -242,6 +244,25 @@ class Injector:
         program = name.rpartition("/")[2]
         return tuple(ProcessFault(kind, node, program, delay_s) for node in places[name])
 
+    def plan_incident(self, name: str, nodes: str | None, probability: float) -> Faults:
+        """Return an incident for each of the comma-separated nodes, or for all nodes.
+
+        Raises UsageError.
+        """
+        if name not in INCIDENTS:
+            raise UsageError(f"incident: unknown name {name!r} (available: {available(INCIDENTS)})")
+        if type(probability) not in (int, float) or not 0 < probability <= 100:
+            raise UsageError(
+                "incident: the probability must be more than 0 and at most 100 percent, got "
+                f"{probability!r}"
+            )
+        known = [each["name"] for each in self._status["nodes"]]
+        names = known if nodes is None else self._names(nodes) or [nodes]
+        for node in names:
+            if node not in known:
+                raise UsageError(f"incident: unknown node {node!r} (available: {available(known)})")
+        return tuple(Incident(name, node, probability) for node in dict.fromkeys(names))
+
     def select(self, near: str, far: str | None = None, namespace: str = "default") -> Faults:
         """Return the active faults that name one of ``near``, or only those between two sides.
 
@@ -250,10 +271,12 @@ class Injector:
         faults = self.faults()
         processes = [fault for fault in faults if isinstance(fault, ProcessFault)]
         links = [fault for fault in faults if isinstance(fault, LinkFault)]
+        incidents = [fault for fault in faults if isinstance(fault, Incident)]
         targets = [target for link in links for target in link.targets]
         known = [
             *self._machines,
             *self._zones,
+            *(each.name for each in incidents),
             *(each for p in processes for each in (p.program, p.place) if each),
         ]
 
@@ -274,6 +297,7 @@ class Injector:
             return (
                 *(link for link in links if not one.isdisjoint(link.targets)),
                 *(each for each in processes if names & {each.machine, each.program, each.place}),
+                *(each for each in incidents if names & {each.machine, each.name}),
             )
         two = side(far)
         return tuple(
@@ -363,4 +387,6 @@ def _is_of_machine(fault: Fault) -> bool:
 def _place(fault: Fault) -> object:
     if isinstance(fault, ProcessFault):
         return fault.place
+    if isinstance(fault, Incident):
+        return (fault.machine, fault.name)
     return (fault.near, fault.far, fault.impairment.port)

@@ -142,6 +142,10 @@ class Vxlan(Device):
         self._ident = (self._ident + 1) & 0xFFFF
         sport, ttl = self._source_port(skb), self.ttl or ipv4.DEFAULT_TTL
         datagram = udp.build(src, remote, sport, self.port, payload, with_checksum=False)
+        incidents = ns.netfilter.conntrack.incidents
+        if incidents is not None and incidents.breaks_checksum(self, skb):
+            # The checksum is for another address, as if NAT had not updated it.
+            datagram = udp.build(src ^ 1, remote, sport, self.port, payload)
         data = ipv4.build(src, remote, udp.PROTO, datagram, ttl=ttl, ident=self._ident)
         packet = Packet(data, gso_size=skb.gso_size)
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace

@@ -257,7 +257,12 @@ class Underlay(Device):
         kind, start = "carrier", 0
         src_port = vxlan_source_port(data, self.own_ip(), peer, self.vxlan_port)
         if src_port:
-            kind, start = "vxlan", ipv4.header_length(data) + udp.HEADER_LEN
+            at = ipv4.header_length(data)
+            # The receiver of a real VXLAN datagram would not see a wrong checksum.
+            if udp.is_corrupt(data, at, len(data) - at, self.own_ip(), peer):
+                src_port = 0
+            else:
+                kind, start = "vxlan", at + udp.HEADER_LEN
         flow = skb.flow
         if flow is not None:
             # VXLAN may carry anything; only IPv4 packets behind plain headers can be cached.

@@ -234,6 +234,13 @@ class IpPath(ABC):
         port = packet.dport
         if port not in ns.vtep_ports():
             return False, None
+        at = packet.header_len
+        length = udp.length_of(packet.data, at)
+        if length and udp.is_corrupt(packet.data, at, length, packet.src, packet.dst):
+            ns.sockets.mib["UdpInCsumErrors"] += 1
+            ends = f"{format_ip(packet.src)}:{packet.sport} to {format_ip(packet.dst)}:{port}"
+            ns.kernel.log.write_limited(f"UDP: bad checksum. From {ends} ulen {length}")
+            return True, Drop(DropReason.BAD_CHECKSUM, "UDP")
         data = packet.data[packet.header_len + udp.HEADER_LEN :]
         try:
             vni = vxlan.vni_of(data)

@@ -43,7 +43,7 @@ from podwire.emulator.net.stack.netfilter.nftables.ruleset import Ruleset, Stage
 from podwire.emulator.net.stack.netfilter.rules import TABLES, Chain, RuleSpec, Shape, Table
 from podwire.emulator.net.stack.netfilter.sets.sets import IpSets
 from podwire.emulator.net.stack.netfilter.walk import Walker
-from podwire.emulator.net.stack.packet import IPIP, TCP, UDP, Drop, Packet
+from podwire.emulator.net.stack.packet import IPIP, TCP, UDP, Drop, DropReason, Packet
 
 if TYPE_CHECKING:
     import random
@@ -152,7 +152,8 @@ class Netfilter(PacketFilter):
                     packet, local=hook is Hook.OUTPUT, looped=in_dev == "lo"
                 )
                 if drop is not None:
-                    self.log.write_limited("nf_conntrack: table full, dropping packet")
+                    if drop.reason is DropReason.CONNTRACK_FULL:
+                        self.log.write_limited("nf_conntrack: table full, dropping packet")
                     return drop
                 self._note_tracking(packet)
             if self._waiting is not None and packet.proto == TCP and ct_state(packet) == CT_NEW:

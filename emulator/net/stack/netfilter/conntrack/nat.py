@@ -79,6 +79,9 @@ class Nat:
         if chosen != current:
             connection.reply = chosen.inverse()
             connection.status |= SRC_NAT if source else DST_NAT
+            incidents = self._table.incidents
+            if incidents is not None and source and not wanted.random_fully:
+                incidents.predictable_port = connection
         connection.status |= SRC_NAT_DONE if source else DST_NAT_DONE
 
     def setup_null(self, connection: Connection, *, source: bool) -> None:

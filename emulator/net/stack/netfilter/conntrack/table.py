@@ -43,6 +43,7 @@ from podwire.emulator.net.wire import icmpv4, tcp
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
+    from podwire.emulator.net.stack.incidents import Incidents
     from podwire.emulator.net.stack.packet import Packet
 
 # Other modules import Connection from here.
@@ -104,6 +105,8 @@ class ConntrackTable:
         # first packet belongs to it (the kernel attaches the connection by nf_ct_attach).
         self._newest: Connection | None = None
         self.statistics = ConntrackStatistics()
+        # None unless the node has an injected kernel bug.
+        self.incidents: Incidents | None = None
         # Those of ``conntrack -E``.
         self.listeners: list[Callable[[Event, Connection], None]] = []
 
@@ -184,6 +187,8 @@ class ConntrackTable:
                 return None
             return self._create(packet, key, now)
         connection, reply = found
+        if self.incidents is not None and self.incidents.loses_dns_race(connection, packet, now):
+            return self._lose_race("dns-race", "a parallel query inserted the same tuple first")
         if self.listeners:
             is_valid = self._advance_and_notify(connection, packet, reply, now)
         else:
@@ -209,6 +214,8 @@ class ConntrackTable:
             if connection.original not in self._by_tuple:
                 detail = "nf_nat: no free port for this connection in the rule's range"
             return Drop(DropReason.NAT_EXHAUSTED, detail)
+        if self.incidents is not None and self.incidents.loses_snat_race(connection):
+            return self._lose_race("snat-race", "another connection took the same port first")
         now = self._clock()
         connection.status |= CONFIRMED
         connection.expire_at = now + connection.timeout_s
@@ -221,6 +228,12 @@ class ConntrackTable:
         if self.listeners:
             self.notify(Event.NEW, connection)
         return None
+
+    def _lose_race(self, incident: str, cause: str) -> Drop:
+        self.statistics.insert_failed += 1
+        self.statistics.drop += 1
+        detail = f"nf_conntrack: {cause} (incident {incident}; podwire heal)"
+        return Drop(DropReason.NETFILTER_DROP, detail)
 
     def _create(self, packet: Packet, key: Tuple, now: float) -> Drop | None:
         connection = Connection(key, ident=self._next_ident, now=now)

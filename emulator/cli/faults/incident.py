@@ -1,0 +1,46 @@
+"""podwire incident: give nodes a well-known kernel bug until ``podwire heal``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.net.faults import INCIDENTS
+
+if TYPE_CHECKING:
+    import argparse
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+    parser.add_argument(
+        "--probability",
+        type=float,
+        default=100,
+        metavar="PERCENT",
+        help="percentage of the susceptible packets that are lost (default: 100)",
+    )
+    parser.add_argument(
+        "incident",
+        metavar="INCIDENT",
+        help="; ".join(f"{name}: a node loses {lost}" for name, lost in INCIDENTS.items()),
+    )
+    parser.add_argument(
+        "nodes", metavar="NODE", nargs="*", help="affected nodes (default: all current nodes)"
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    return run_async(_run(args))
+
+
+async def _run(args: argparse.Namespace) -> int:
+    injector = injector_of(await fetch_status(args))
+    nodes = ",".join(args.nodes) if args.nodes else None
+    faults = injector.plan_incident(args.incident, nodes, args.probability)
+    await injector.add(faults, replace=True)
+    for fault in faults:
+        print(fault)
+    print(f"lost: {INCIDENTS[args.incident]}; 'podwire heal {args.incident}' ends the incident")
+    return 0
