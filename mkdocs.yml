@@ -68,6 +68,7 @@ nav:
       - networks.md
       - compare.md
       - faults.md
+      - incidents.md
       - dns.md
       - access.md
       - dashboard.md

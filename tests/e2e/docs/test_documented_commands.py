@@ -1,4 +1,4 @@
-"""Runs the commands of Getting started and of the README as a reader types them.
+"""Runs the commands of Getting started, Incidents and the README as a reader types them.
 
 tests/support/documented_commands.py describes the conventions that the pages follow.
 """
@@ -25,6 +25,15 @@ pytestmark = pytest.mark.e2e
 
 README: Final = "README.md"
 GETTING_STARTED: Final = "docs/getting-started.md"
+INCIDENTS: Final = "docs/incidents.md"
+# Counters that vary, so that the page cannot show them, but that must not be 0.
+EVIDENCE: Final = {
+    INCIDENTS: (
+        r"missed +mcast\s+\d+ +\d+ +0 +[1-9]",
+        r"\n +[1-9]\d* +\S+ DROP .* icmptype 3 code 4",
+        r"pkt \(dropped [1-9]",
+    )
+}
 # Every other command is run.  Each of these names the test that covers it, or the reason.
 NOT_RUN: Final = {
     "python3 -m venv ~/.venvs/podwire": "tests/e2e/packaging/test_installing.py",
@@ -82,7 +91,15 @@ def shell(home: Path) -> Iterator[Shell]:
         shell.podwire.run(["podwire", "down"])
 
 
-@pytest.mark.parametrize(("page", "kubectl"), [(GETTING_STARTED, "stock"), (README, "built-in")])
+@pytest.mark.parametrize(
+    ("page", "kubectl"),
+    [
+        (GETTING_STARTED, "stock"),
+        (README, "built-in"),
+        # It shows how long lookups take.
+        pytest.param(INCIDENTS, "stock", marks=pytest.mark.serial),
+    ],
+)
 def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: Shell) -> None:
     if kubectl == "built-in":
         shell.functions = BUILTIN_KUBECTL
@@ -100,7 +117,9 @@ def test_the_commands_do_what_the_page_shows(page: str, kubectl: str, shell: She
             assert done.code == step.exit_code, transcript
         if step.output is not None:
             assert matches(step.output, output), f"{page} shows:\n{step.output}\nGot:\n{output}"
-    assert "$ podwire trace" in transcript
+    for pattern in EVIDENCE.get(page, ()):
+        assert re.search(pattern, transcript), f"{pattern}\n{transcript}"
+    assert f"$ podwire {'incident' if page == INCIDENTS else 'trace'}" in transcript
     assert not (shell.podwire.home / "podwire").exists(), "the page leaves its cluster behind"
 
 
