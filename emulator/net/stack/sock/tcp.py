@@ -258,9 +258,7 @@ class TcpConnection:
             self._transition(Input.CLOSE)
             self.schedule(self)
 
-    def keep_alive(
-        self, idle_s: float = 0.0, interval_s: float = 0.0, count: int = 0, *, now: float
-    ) -> None:
+    def keep_alive(self, idle_s: float, interval_s: float, count: int, *, now: float) -> None:
         """End with ETIMEDOUT when the peer is gone, though nothing is sent (SO_KEEPALIVE).
 
         An argument that is 0 is taken from the tcp_keepalive sysctls.

@@ -156,7 +156,7 @@ def keepalives(lab: Lab) -> tuple[float, float, int]:
     """The time of the first probe, the interval, and the number of probes before the reset."""
     ours, _ = lab.connect()
     lab.silence()
-    ours.keep_alive(now=0)
+    ours.keep_alive(0, 0, 0, now=0)
     lab.net.advance(9000)
     times = lab.times()
     return times[0], times[1] - times[0], len(times) - 1
