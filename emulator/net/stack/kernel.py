@@ -186,6 +186,7 @@ class Kernel:
         """Queue ``skb`` for ``device`` to receive: a loop instead of a recursion (netif_rx)."""
         if len(self._backlog) >= MAX_BACKLOG:
             detail = f"{MAX_BACKLOG} frames are queued between devices"
+            device.rx_dropped += 1
             device.ns.count_drop(Drop(DropReason.QUEUE_FULL, detail), skb)
             return
         self._backlog.append((device, skb))
