@@ -13,7 +13,14 @@ import pytest_asyncio
 import yaml
 
 from podwire.emulator.net import events
-from podwire.emulator.net.faults import Impairment, LinkFault, ProcessFault, Target, machines
+from podwire.emulator.net.faults import (
+    Impairment,
+    Incident,
+    LinkFault,
+    ProcessFault,
+    Target,
+    machines,
+)
 from podwire.emulator.net.topology import ActiveFault, Machine, Topology
 from tests.support.browser import CHROMIUM, browser
 from tests.support.paths import ROOT
@@ -422,6 +429,7 @@ async def test_links_come_from_the_faults_and_detours_from_the_nodes(page: Page)
         LinkFault(machines("m1"), machines("m2", "etcd")),
         LinkFault(machines("m1", "m2", "m3"), (), Impairment(loss=5)),
         ProcessFault("crash", "m3", "kube-proxy"),
+        Incident("dns-race", "m3"),
     )
     topology = Topology(faults=tuple(map(ActiveFault, faults))).to_json()
     links = await call(page, "model/network.js", "badLinks", cards, nodes, topology)

@@ -60,8 +60,8 @@ export function badLinks(cards, nodes, { faults }) {
     const known = links.get(key) ?? { key, ends, isCut: false, fault: "", via: "" };
     links.set(key, { ...known, ...change(known) });
   };
-  for (const { kind, targets, machines, others, loss, port, description } of faults) {
-    if (kind || targets) continue;
+  for (const { kind, incident, targets, machines, others, loss, port, description } of faults) {
+    if (kind || incident || targets) continue;
     const [near, far] = [new Set(machines), new Set(others)];
     const ends = cards.filter(({ machine }) => (far.size ? far.has(machine) : !near.has(machine)));
     for (const one of cards.filter(({ machine }) => near.has(machine))) {
