@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     import argparse
     import asyncio
     import random
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Coroutine, Iterable, Mapping, Sequence
     from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
@@ -50,6 +50,7 @@ if TYPE_CHECKING:
 # Returns the environment of the daemon or controller with this name.  The node or control plane is
 # ready when all of them have called ready() of their environment.
 DaemonEnv = Callable[[str], "RoleEnv"]
+Daemon = Callable[["RoleEnv"], "Coroutine[Any, Any, None]"]
 
 # The time limit of ``NodeNetwork.leave``; ``podwire down`` waits for it.
 LEAVE_S: Final = 1.0
@@ -222,6 +223,12 @@ def require_subnets(
 # -- a node ----------------------------------------------------------------------------------------
 
 
+async def _unsupervised(
+    name: str, env: RoleEnv, daemon: Daemon, before_kill: Callable[[], None] | None
+) -> None:
+    await daemon(env)
+
+
 @dataclass(frozen=True, slots=True)
 class Machine:
     """A node, as its ``NodeNetwork`` sees it.
@@ -254,6 +261,12 @@ class Machine:
     # For a network that ``can_gather``: read and apply the state of other nodes inside this
     # ``async with`` block.  It waits until they have started; ``podwire up`` waits until it exits.
     reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
+    # ``supervise(name, env, daemon, before_kill)`` runs a daemon of ``NETWORK_DAEMONS`` until
+    # cancelled.  A crash or restart calls ``before_kill`` and cancels the daemon; to hang or be
+    # slow, the daemon waits at ``env.gate``.
+    supervise: Callable[
+        [str, RoleEnv, Daemon, Callable[[], None] | None], Coroutine[Any, Any, None]
+    ] = _unsupervised
 
 
 class NodeNetwork:

@@ -171,6 +171,7 @@ class _Flanneld:
     async def run(self) -> None:
         """Run until the lease is revoked."""
         self._network = await self._wait_for_config()
+        await self._env.gate.until_open()
         backend = self._network.backend
         self._iface = self._kernel.external_interface(
             self._config.iface, parse_ip(self._config.node_ip)
@@ -316,6 +317,7 @@ class _Flanneld:
         """Repair rules and routes; does nothing if they are unchanged."""
         while True:
             await until_tick(self._config.rules_resync_s)
+            await self._env.gate.before_sync()
             self._ensure_rules()
             self._programmer.repair(self._view)
             changed = asyncio.Event()
@@ -330,6 +332,7 @@ class _Flanneld:
             try:
                 async with self._config.reading_nodes():
                     leases, revision = await self._registry.leases()
+                    await self._env.gate.until_open()
                     self._apply_snapshot(leases)
                 # They would stay as long as the watch.
                 del leases
@@ -339,6 +342,7 @@ class _Flanneld:
                     self._registry.subnets_prefix, prefix=True, start_revision=revision + 1
                 ) as batches:
                     async for batch in batches:
+                        await self._env.gate.before_sync()
                         self._apply_events(batch.events)
             except CompactedError:
                 self._log.warning(
@@ -429,6 +433,7 @@ class _Flanneld:
                 await asyncio.sleep(RENEW_RETRY_S)
 
     async def _renew(self) -> None:
+        await self._env.gate.until_open()
         made = await self._registry.extend(self._lease, self._attrs)
         if made is None:
             # The key was deleted or written by another client.

@@ -126,7 +126,14 @@ class Kubelet:
         self._changed: asyncio.Queue[str] = asyncio.Queue()
         self._meter = Meter(config.node_name, role.clock, self.workers)
         self.server = KubeletServer(
-            config, role.clock, self.find, self._pod_list, network, role.guard, self._meter
+            config,
+            role.clock,
+            self.find,
+            self._pod_list,
+            network,
+            role.guard,
+            self._meter,
+            role.gate,
         )
         self.node = OwnNode(
             config, role, plugin, client, self._recorder, lambda: self.server.port, self._meter.note
@@ -209,6 +216,7 @@ class Kubelet:
         )
         while True:
             key = await self._changed.get()
+            await self._role.gate.before_sync()
             worker = self.workers.get(key)
             obj = self._pods.lister.get_by_key(key)
             if worker is not None and (obj is None or obj["metadata"]["uid"] != worker.pod.uid):
@@ -253,6 +261,7 @@ class Kubelet:
         """Bring changed ConfigMaps and Secrets into the files of running pods."""
         while True:
             await until_tick(VOLUMES_PERIOD_S)
+            await self._role.gate.until_open()
             try:
                 await self._runtime.content.refresh([each.pod for each in self.workers.values()])
             except (ApiError, ApiUnreachableError, PodwireError) as error:
@@ -306,6 +315,7 @@ class Kubelet:
     async def _collect_sandboxes(self) -> None:
         while True:
             await until_tick(COLLECT_S)
+            await self._role.gate.until_open()
             live = [each for worker in self.workers.values() for each in worker.sandbox_ids]
             try:
                 dead = await self._plugin.collect(live)

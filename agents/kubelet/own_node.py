@@ -81,6 +81,7 @@ class OwnNode:
         self._resync_requested = asyncio.Event()
         # A new node has none: most kubelets start there.
         self._has_lease = False
+        self._has_restarted = False
         # The status of the Node's condition Ready that was reported last in the terminal.
         self._readiness = ""
         self._boot_id = str(uuid.UUID(int=role.rng.getrandbits(128), version=4))
@@ -92,6 +93,11 @@ class OwnNode:
         group.create_task(self._renew_lease(), name="kubelet.lease")
         group.create_task(self._nodes.run(), name="kubelet.node")
         group.create_task(self._report_node(), name="kubelet.status")
+
+    def register_again(self) -> None:
+        """Do what a restarted kubelet does: register, also if the Node was deleted."""
+        self._has_restarted = True
+        self.resync()
 
     def resync(self) -> None:
         """Handle a change that may affect the Node's annotations."""
@@ -174,6 +180,10 @@ class OwnNode:
         reported: str | None = "never"
         due_at = 0.0
         while True:
+            await self._role.gate.until_open()
+            if self._has_restarted:
+                self._has_restarted = False
+                await self._register()
             self._resync_requested.clear()
             not_ready, now = complaint_of(self._plugin), self._role.clock.monotonic()
             denied = differs(self._config, self._node, not_ready)
@@ -243,6 +253,7 @@ class OwnNode:
         """Create or renew the node's Lease in kube-node-lease; retry soon after a failure."""
         retry_s = API_RETRY_S
         while True:
+            await self._role.gate.until_open()
             try:
                 await self._put_lease()
             except (ApiError, ApiUnreachableError) as error:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.record import ContainerRecord
     from podwire.agents.kubelet.core.spec import ProbeSpec
+    from podwire.emulator.host.gate import Gate
     from podwire.emulator.net.aio.stack import StackNetwork
 
 # Until the second readiness probe; then twice as long each time, up to the probe's period.
@@ -42,6 +43,7 @@ class Prober:
         network: StackNetwork,
         version: str,
         *,
+        gate: Gate,
         changed: Callable[[], None],
         record_event: Callable[[str, str, str], None],
         stop: Callable[[int | None], None],
@@ -51,6 +53,7 @@ class Prober:
         self._state = state
         self._network = network
         self._version = version
+        self._gate = gate
         self._changed = changed
         self._record_event = record_event
         self._stop = stop
@@ -67,6 +70,7 @@ class Prober:
                 group.create_task(self._watch_life("Liveness", spec.liveness))
 
     async def _probe(self, kind: str, probe: ProbeSpec, *, report: bool = True) -> bool:
+        await self._gate.until_open()
         result = await run_probe(probe, self._container, self._network, self._version)
         if not result.success and report:
             self._record_event("Warning", "Unhealthy", texts.unhealthy(kind, result.output))

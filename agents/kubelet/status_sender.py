@@ -143,6 +143,7 @@ class StatusSender:
 
         Raises ApiError, ApiUnreachableError.
         """
+        await self._node.role.gate.until_open()
         if status is None:
             status = self.build()
         if status == self._sent:

@@ -116,6 +116,7 @@ class PodWorker:
                 delay = await self._sync(group)
                 self._status.due.set()
                 await self._wait(delay)
+                await self._node.role.gate.until_open()
             await self._terminate()
             sender.cancel()
             await self._delete_pod()
@@ -231,6 +232,7 @@ class PodWorker:
         pulled = await pull_image(node, self.pod, spec, state, self._event, self._while_wanted)
         if pulled is None:
             return False
+        await node.role.gate.until_open()
         try:
             node.containers.check(self.pod, spec, pulled.image)
             prepared = await node.content.container(self.pod, spec, pulled.image, sandbox)
@@ -382,6 +384,7 @@ class PodWorker:
             self.record.container(spec.name),
             node.network,
             node.config.behavior.version,
+            gate=node.role.gate,
             changed=self._probed,
             record_event=lambda kind, reason, message: self._event(kind, reason, message, spec),
             stop=lambda grace_s: self._stop_one(spec.name, grace_s),

@@ -75,6 +75,10 @@ class Node:
             laptop_commands(config) if services.pods is None else services.pods.commands
         )
         commands |= container_commands(services.kubelet, config.era.kubelet)
+        if services.units:
+            from podwire.agents.node.units.commands import unit_commands  # few nodes get a shell
+
+            commands |= unit_commands(services.units, services.faults.change_program)
         streams["processes"] = services.processes
         return root_shell(config, self.env, self.kernel, self.uplink.network, commands, **streams)
 

@@ -12,11 +12,19 @@ import math
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.core.fault_state import FaultState, Member, Report, faults_message, matches
-from podwire.agents.node.fault_store import broadcast
+from podwire.agents.node.fault_store import broadcast, distribute
 from podwire.agents.node.program_faults import ProgramFaults
-from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
-from podwire.emulator.net.faults import MACHINE, Incident, Target, machine, machine_links, pod_links
+from podwire.emulator.net.faults import (
+    MACHINE,
+    Incident,
+    ProcessFault,
+    Target,
+    machine,
+    machine_links,
+    pod_links,
+)
 from podwire.emulator.net.stack.devices.pod_impairments import PodImpairments
 from podwire.emulator.net.topology import Machine
 
@@ -25,6 +33,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.fault_store import Faults
     from podwire.agents.node.links import Links
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv
@@ -40,7 +49,7 @@ class NodeFaults:
         self._env = env
         self._kernel = kernel
         self._links = links
-        self.programs = ProgramFaults(config.name)
+        self.programs = ProgramFaults(config.name, env.clock.time)
         self._state = FaultState()
         self._kubelet: Kubelet | None = None
         # The running nodes know neither the zone of one that joins nor, without etcd, the laptop.
@@ -73,6 +82,23 @@ class NodeFaults:
     async def read_cuts(self, call: Call) -> None:
         """Apply the stored faults, for clients of earlier releases."""
         await self.join()
+
+    async def change_program(
+        self, program: str, ended: tuple[str, ...], added: ProcessFault | None
+    ) -> None:
+        """End a program's faults of some kinds and add one, on this node; raises PodwireError."""
+        store, name = self._config.fault_store, self._config.name
+        if store is None:
+            raise UsageError("stopping a daemon is not emulated on a node without a fault store")
+        gone = [ProcessFault(kind, name, program) for kind in ended]
+        new = () if added is None else (dataclasses.replace(added, machine=name),)
+
+        def change(old: Faults) -> Faults:
+            return (*(each for each in old if each not in gone), *new)
+
+        store.change(change)
+        self.load()
+        await distribute(store)
 
     def watch(self, kubelet: Kubelet) -> None:
         """Follow the pods of this node, and the selectors of Services."""

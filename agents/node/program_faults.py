@@ -6,11 +6,14 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
-from podwire.emulator.net.faults import ProcessFault
+from podwire.agents.node.units.unit import Unit
+from podwire.emulator.net.faults import CRASH, HANG, ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
 
+    from podwire.agents.pod_network import Daemon
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.faults import Fault
 
     # Its argument is to be called when the program has done what it does first.
@@ -20,30 +23,54 @@ if TYPE_CHECKING:
 class ProgramFaults:
     """Which programs of one node are down or slow."""
 
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, now: Callable[[], float]) -> None:
         self._node = node
-        self._faults: dict[str, ProcessFault] = {}
-        self._changed = asyncio.Event()
+        self._now = now
+        self._units: dict[str, Unit] = {}
+
+    def unit(self, name: str) -> Unit:
+        """Return the state of a program."""
+        if name not in self._units:
+            self._units[name] = Unit(name, self._now)
+        return self._units[name]
 
     def apply(self, active: Iterable[Fault]) -> None:
-        """Replace the cluster's faults."""
-        faults = {
-            fault.program: fault
+        """Replace the cluster's faults; of several for one program the most severe applies."""
+        own = [
+            fault
             for fault in active
-            if isinstance(fault, ProcessFault) and fault.machine == self._node
-        }
-        if faults != self._faults:
-            self._faults = faults
-            self._changed.set()
-            self._changed = asyncio.Event()
+            if isinstance(fault, ProcessFault) and fault.machine == self._node and fault.program
+        ]
+        own.sort(key=lambda fault: (fault.kind == CRASH, fault.kind == HANG))
+        faults = {fault.program: fault for fault in own}
+        for name in self._units | faults:
+            self.unit(name).set_fault(faults.get(name))
+
+    async def until_startable(self, name: str, on_ready: Callable[[str], None]) -> None:
+        """Wait while a program is down or hangs; the node does not wait for it."""
+        unit = self.unit(name)
+        if not unit.gate.is_open:
+            on_ready(str(unit.fault))
+            await unit.gate.until_open()
+
+    async def supervise(
+        self, name: str, env: RoleEnv, daemon: Daemon, before_kill: Callable[[], None] | None
+    ) -> None:
+        """See ``Machine.supervise``."""
+        unit = self.unit(name)
+        env = unit.attach(env)
+        while True:
+            await self.until_startable(name, env.on_ready)
+            await _run_until(daemon(env), unit.killed, before_kill=before_kill)
 
     async def run(self, name: str, program: Program, on_ready: Callable[[str], None]) -> None:
-        """Run a program whenever it is not down, until cancelled.
+        """Run a program that does not use its gate whenever it is not down, until cancelled.
 
         A slow program runs periodically, each time until it is ready.
         """
+        unit = self.unit(name)
         while True:
-            changed, fault = self._changed, self._faults.get(name)
+            changed, fault = unit.changed, unit.fault
             if fault is None:
                 await _run_until(program(on_ready), changed)
                 continue
@@ -56,12 +83,18 @@ class ProgramFaults:
             await _run_until(program(lambda _, ready=ready: ready.set()), changed, ready)  # type: ignore[misc]
 
 
-async def _run_until(program: Coroutine[Any, Any, None], *events: asyncio.Event) -> None:
+async def _run_until(
+    program: Coroutine[Any, Any, None],
+    *events: asyncio.Event,
+    before_kill: Callable[[], None] | None = None,
+) -> None:
     """Run a program until it exits or one of the events occurs."""
     running = asyncio.create_task(program, name="program")
     waiting = [asyncio.create_task(event.wait(), name="fault") for event in events]
     try:
         await asyncio.wait([running, *waiting], return_when=asyncio.FIRST_COMPLETED)
+        if before_kill is not None:
+            before_kill()
     finally:
         is_over = running.done()
         for task in (running, *waiting):

@@ -20,7 +20,7 @@ from podwire.agents.node.speaker import Speaker
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import KUBE_PROXY
+from podwire.emulator.net.faults import KUBE_PROXY, KUBELET, NETWORK_DAEMONS
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
@@ -66,6 +66,10 @@ class Services:
         self._has_rules = asyncio.Event()
         self._host_namespaces: HostNamespaces | None = None
         self.faults = NodeFaults(config, env, kernel, uplink.links)
+        names = NETWORK_DAEMONS.get(config.pod_network.name, ()) if config.has_kubelet else ()
+        if self.waiting_for:
+            names = (KUBELET, KUBE_PROXY, *names)
+        self.units = {name: self.faults.programs.unit(name) for name in names}
         uplink.links.on_change.append(self._report_faults)
 
     async def run(self) -> None:
@@ -148,6 +152,7 @@ class Services:
             renew_pods=self.renew_pods,
             real_address=uplink.peers.real_address,
             reading_nodes=uplink.barrier.reading_nodes,
+            supervise=self.faults.programs.supervise,
         )
 
     async def _run_kubeproxy(self) -> None:
@@ -169,7 +174,7 @@ class Services:
             servers=uplink.servers,
             network=uplink.network,
         )
-        env = self._daemon_env("kube-proxy")
+        env = self.units[KUBE_PROXY].attach(self._daemon_env("kube-proxy"))
 
         async def run(on_ready: Callable[[str], None]) -> None:
             await run_kubeproxy(proxy, dataclasses.replace(env, on_ready=on_ready), self._kernel)
@@ -187,9 +192,12 @@ class Services:
             self.host_namespaces,
             self.faults,
         )
+        # The containers are tasks of the kubelet, so a fault only closes its gate.
+        env = self.units[KUBELET].attach(self._daemon_env("kubelet"))
+        await self.faults.programs.until_startable(KUBELET, env.on_ready)
         await run_kubelet(
             kubelet,
-            self._daemon_env("kubelet"),
+            env,
             self._kernel,
             WithHostPorts(pods.plugin, self._kernel, config.root),
             uplink.network,
@@ -200,6 +208,7 @@ class Services:
 
     def _set_kubelet(self, kubelet: Kubelet) -> None:
         self.kubelet = kubelet
+        self.units[KUBELET].on_restart = kubelet.node.register_again
         self.faults.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
         kubelet.services.add_handler(self._speaker.service_changed)

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.notices import Notices
+from podwire.emulator.host.gate import Gate
 from podwire.emulator.host.sockets.peer_uid import PeerUidCheck
 
 if TYPE_CHECKING:
@@ -44,6 +45,8 @@ class RoleEnv:
     guard: PeerUidCheck = field(default_factory=PeerUidCheck)
     # A node starts with many others and is notified when all are up: ``node/startup_barrier.py``.
     gathers: bool = False
+    # Closed while a fault stops this daemon alone.
+    gate: Gate = field(default_factory=Gate)
 
     def ready(self, info: str = "") -> None:
         """Report that clients can use this role; ``info`` is for the log."""

@@ -31,6 +31,13 @@ _STATES: Final = {CRASH: "has crashed", POWEROFF: "is powered off", HANG: "hangs
 
 # Programs that can fail while their machine keeps running.
 KUBE_PROXY: Final = "kube-proxy"
+KUBELET: Final = "kubelet"
+FLANNELD: Final = "flanneld"
+BIRD: Final = "bird"
+FELIX: Final = "felix"
+DAEMONS: Final = (KUBELET, KUBE_PROXY, FLANNELD, BIRD, FELIX)
+# Those of each pod network.
+NETWORK_DAEMONS: Final = {"flannel": (FLANNELD,), "calico": (BIRD, FELIX)}
 DNS: Final = "dns"
 _DNS_PORT: Final = 53
 
@@ -173,7 +180,7 @@ class ProcessFault:
     """A machine or program that has crashed, is powered off, hangs, or is slow by ``delay_s``.
 
     ``kind`` is ``crash``, ``poweroff``, ``hang`` or ``slow``.
-    With ``program`` only that program fails: kube-proxy on ``machine``, or cluster DNS, which has
+    With ``program`` only that program fails: a daemon on ``machine``, or cluster DNS, which has
     no machine.
     """
 
@@ -208,6 +215,8 @@ class ProcessFault:
         delay = f"with a {_ms(self.delay_s)} delay"
         if self.program == DNS:
             return f"cluster DNS {f'responds {delay}' if self.delay_s else 'is not responding'}"
+        if self.program not in ("", KUBE_PROXY) and self.kind == HANG:
+            return f"{self.place} hangs"
         if self.program:
             return f"{self.place} {f'syncs changes {delay}' if self.delay_s else 'is down'}"
         if self.kind == SLOW:

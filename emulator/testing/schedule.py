@@ -29,7 +29,7 @@ from podwire.emulator.cluster.faults.injector import (
     is_program,
 )
 from podwire.emulator.cluster.faults.targets import readings, split_names
-from podwire.emulator.net.faults import KUBE_PROXY, MACHINE, Impairment
+from podwire.emulator.net.faults import MACHINE, Impairment
 from podwire.emulator.testing.blocks import check_text
 
 if TYPE_CHECKING:
@@ -148,7 +148,7 @@ def _check_options(fault: str, places: tuple[str, ...], options: dict[str, Any])
 def _targets(entry: Entry, canonical: Callable[[str], str]) -> set[str]:
     """Return the names that an entry affects; ``NODE/kube-proxy`` counts as its node."""
     names = (name for place in entry.places for name in split_names(place))
-    return {canonical(name.removesuffix(f"/{KUBE_PROXY}")) for name in names}
+    return {canonical(name.partition("/")[0] if is_program(name) else name) for name in names}
 
 
 def _stops_machine(entry: Entry) -> bool:

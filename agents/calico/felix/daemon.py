@@ -108,10 +108,13 @@ class _Felix:
         self._mirror.subscribe(PREFIXES, self._resources_changed)
 
     async def run(self) -> None:
-        async with asyncio.TaskGroup() as group:
-            if self._runs_mirror:
-                group.create_task(self._mirror.run(), name="felix.datastore")
-            group.create_task(self._sync_loop(group), name="felix.sync")
+        try:
+            async with asyncio.TaskGroup() as group:
+                if self._runs_mirror:
+                    group.create_task(self._mirror.run(), name="felix.datastore")
+                group.create_task(self._sync_loop(group), name="felix.sync")
+        finally:
+            self._mirror.unsubscribe(self._resources_changed)
 
     def _resources_changed(self, keys: tuple[str, ...]) -> None:
         if self._reader.note(self._mirror.items, keys) or self._applied is None:
@@ -137,6 +140,7 @@ class _Felix:
         await self._mirror.synced.wait()
         first, resync = True, True
         while True:
+            await self._env.gate.before_sync()
             self._dirty.clear()
             began = self._env.clock.monotonic()
             complete = False

@@ -71,6 +71,7 @@ class NodeBird:
         self._emulated = EmulatedTcp(machine.sockets, self._is_emulated)
         self._by_host: dict[str, int] = {}
         self._names: dict[int, str] = {}
+        self._has_run = False
         # Of the current run; None between runs.
         self._daemon: BirdDaemon | None = None
         self._control: BirdControl | None = None
@@ -104,11 +105,15 @@ class NodeBird:
     async def run(self, env: RoleEnv) -> None:
         """Run until cancelled, from the first configuration on."""
         await self.configured.wait()
-        recover = False
         while True:
+            recover, self._has_run = self._has_run, True
             await self._run_once(env, recover=recover)
-            recover = True
             await asyncio.sleep(RESPAWN_S)
+
+    def prepare_kill(self) -> None:
+        """End the sessions without a NOTIFICATION, as the death of the process would."""
+        if self._daemon is not None:
+            self._daemon.leave_for_restart()
 
     async def _run_once(self, env: RoleEnv, *, recover: bool) -> None:
         """Run bird until it is stopped; raises UsageError if the port is in use."""

@@ -43,6 +43,7 @@ from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
 from podwire.emulator.kube.client.resource import NAMESPACES, PODS
 from podwire.emulator.kube.client.rest import RestClient
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.etcd.client import EtcdError
 
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.role import RoleEnv
 
 # Between attempts of calico-node's startup while etcd fails.
 RETRY_S: Final = 0.2
@@ -83,6 +85,8 @@ class CalicoNetwork(NodeNetwork):
         self._machine = machine
         self._datastore = EtcdDatastore(machine.etcd)
         self._programmed = asyncio.Event()
+        # Also set if a fault keeps felix from starting.
+        self._felix_settled = asyncio.Event()
         self._ipam = Ipam(self._datastore, env.clock)
         self._resources = ResourceClient(self._datastore, env.clock, env.rng)
         self._client = RestClient(
@@ -195,11 +199,18 @@ class CalicoNetwork(NodeNetwork):
 
         def ready(info: str) -> None:
             # bird starts after this, as its routes through a tunnel need the tunnel device.
-            self._programmed.set()
+            self._felix_settled.set()
             env.on_ready(info)
 
-        own = dataclasses.replace(env, on_ready=ready)
-        await run_felix(felix, own, machine.kernel, self._datastore, self._mirror)
+        def programmed(info: str) -> None:
+            self._programmed.set()
+            ready(info)
+
+        async def run(supervised: RoleEnv) -> None:
+            own = dataclasses.replace(supervised, on_ready=programmed)
+            await run_felix(felix, own, machine.kernel, self._datastore, self._mirror)
+
+        await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
 
     async def _run_confd(self, daemon_env: DaemonEnv) -> None:
         bfd = self._settings.bfd
@@ -221,8 +232,15 @@ class CalicoNetwork(NodeNetwork):
         )
 
     async def _run_bird(self, daemon_env: DaemonEnv) -> None:
-        await self._programmed.wait()
-        await self._bird.run(daemon_env("bird"))
+        await self._felix_settled.wait()
+        env, bird = daemon_env("bird"), self._bird
+
+        def ready(info: str) -> None:
+            bird.has_peers.set()  # also if a fault keeps it from starting
+            env.on_ready(info)
+
+        own = dataclasses.replace(env, on_ready=ready)
+        await self._machine.supervise(BIRD, own, bird.run, bird.prepare_kill)
 
     def annotations(self) -> Mapping[str, str]:
         """The addresses of Calico's Node, from when pods can start: one write reports both."""

@@ -62,6 +62,10 @@ class Mirror:
         if self.synced.is_set():
             on_change(tuple(key for key in self.items if key.startswith(theirs)))
 
+    def unsubscribe(self, on_change: OnChange) -> None:
+        """Undo ``subscribe``."""
+        self._subscribers = [each for each in self._subscribers if each[1] != on_change]
+
     def _notify(self, keys: Iterable[str], *, always: bool = False) -> None:
         touched = tuple(keys)
         for prefixes, on_change in self._subscribers:

@@ -14,6 +14,7 @@ from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
     from podwire.agents.flannel.core.lease import LeaseAttrs
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
 
 SUBNET_FILE: Final = "run/flannel/subnet.env"
@@ -96,9 +98,13 @@ class FlannelNetwork(NodeNetwork):
             reading_nodes=self._machine.reading_nodes,
             on_lease=self._note_lease,
         )
+        daemon = functools.partial(self._run_flanneld, flannel)
+        await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)
+
+    async def _run_flanneld(self, flannel: FlannelConfig, env: RoleEnv) -> None:
         while True:
             try:
-                await run_flannel(flannel, daemon_env("flannel"), self._machine.kernel)
+                await run_flannel(flannel, env, self._machine.kernel)
             except LeaseRevokedError as error:
                 self._machine.env.log.error("flanneld exited: %s", error)
             await asyncio.sleep(RESTART_S)

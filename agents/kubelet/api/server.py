@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.meter import Meter
     from podwire.agents.kubelet.worker import PodWorker
     from podwire.emulator.base.clock import Clock
+    from podwire.emulator.host.gate import Gate
     from podwire.emulator.host.sockets.peer_uid import GuardedSocket, PeerUidCheck
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.userland.workloads.context import ByteSink
@@ -58,6 +59,7 @@ class KubeletServer:
         network: StackNetwork,
         guard: PeerUidCheck,
         meter: Meter,
+        gate: Gate,
     ) -> None:
         self._config = config
         self._guard = guard
@@ -65,6 +67,7 @@ class KubeletServer:
         self._find = find
         self._pods = pods
         self._meter = meter
+        self._gate = gate
         self._network = network
         self._proxy = HttpProxy(network)
         self._runner: web.AppRunner | None = None
@@ -140,6 +143,10 @@ class KubeletServer:
 
     @web.middleware
     async def _authenticate(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        if self._gate.is_dead and request.transport is not None:
+            request.transport.abort()
+            return web.Response(status=503)
+        await self._gate.before_sync()
         if self._config.token and request.path != "/healthz":
             given = request.headers.get("Authorization", "")
             if not hmac.compare_digest(given.encode(), f"Bearer {self._config.token}".encode()):

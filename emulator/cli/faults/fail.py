@@ -29,7 +29,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="NODE",
         nargs="+",
         help="nodes, clients, 'controlplane' or 'etcd'; except for poweroff, also the programs "
-        "'dns', 'kube-proxy' and 'NODE/kube-proxy'",
+        "'dns', 'kube-proxy' and 'NODE/DAEMON', where DAEMON is kube-proxy, kubelet, flanneld, "
+        "felix or (only for crash) bird",
     )
 
 

@@ -18,11 +18,16 @@ from podwire.emulator.cluster.faults.targets import (
     split_names,
 )
 from podwire.emulator.net.faults import (
+    BIRD,
+    CRASH,
+    DAEMONS,
     DNS,
     DNS_PODS,
     INCIDENTS,
     KUBE_PROXY,
+    KUBELET,
     MACHINE,
+    NETWORK_DAEMONS,
     POD,
     POWEROFF,
     SLOW,
@@ -106,7 +111,7 @@ def ineffective_setting(impairment: Impairment, prefix: str = "") -> str:
 
 def is_program(name: str) -> bool:
     """Return whether a name has the form of a program's, such as ``node-1/kube-proxy``."""
-    return name == DNS or name.rpartition("/")[2] == KUBE_PROXY
+    return name in (DNS, KUBE_PROXY) or name.partition("/")[2] in DAEMONS
 
 
 def check_process_fault(name: str, kind: str, delay_s: float) -> None:
@@ -120,6 +125,10 @@ def check_process_fault(name: str, kind: str, delay_s: float) -> None:
     if kind == POWEROFF and is_program(name):
         raise UsageError(
             f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for {name}"
+        )
+    if name.endswith(f"/{BIRD}") and kind != CRASH:
+        raise UsageError(
+            f"{kind} is not emulated for {BIRD}; use 'crash', or '{kind}' for the whole node"
         )
 
 
@@ -234,10 +243,21 @@ class Injector:
         if name in self._machines:
             return (ProcessFault(kind, name, delay_s=delay_s),)
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
-        places = {DNS: [""], KUBE_PROXY: nodes} | {f"{node}/{KUBE_PROXY}": [node] for node in nodes}
+        network = self._status.get("network", "")
+        daemons = (KUBELET, KUBE_PROXY, *NETWORK_DAEMONS.get(network, ()))
+        places = {DNS: [""], KUBE_PROXY: nodes}
+        places |= {f"{node}/{daemon}": [node] for node in nodes for daemon in daemons}
         if name not in places:
+            node, _, daemon = name.partition("/")
+            if node in nodes:
+                raise UsageError(
+                    f"{kind}: {node} has no daemon {daemon!r} with the network {network} "
+                    f"(available: {available(daemons)})"
+                )
             known = available([*self._machines, KUBE_PROXY, DNS])
             hint = laptop_hint(name) or "; only 'cut' and 'impair' accept pods and zones"
+            if name in daemons:
+                hint = f"; name its node too, as in NODE/{name}"
             raise UsageError(f"{kind}: unknown name {name!r} (available: {known}){hint}")
         if name == DNS and not await self._resolver.exists(DNS_PODS):
             raise UsageError(f"{kind}: no cluster DNS pod is running; see 'kubectl get pods -A'")

@@ -42,7 +42,7 @@ def test_a_program_runs_unless_it_is_down_or_slow() -> None:
     program, told = Program(), list[str]()
 
     async def story(_: World) -> None:
-        faults = ProgramFaults("node-1")
+        faults = ProgramFaults("node-1", float)
         running = asyncio.create_task(faults.run(KUBE_PROXY, program, told.append))
         for at_s, cuts in ((1, [DOWN]), (2, []), (3, [SLOW]), (8, [])):
             await asyncio.sleep(at_s - asyncio.get_running_loop().time())
@@ -63,7 +63,7 @@ def test_an_error_of_the_program_is_told() -> None:
         raise LookupError("no rules")
 
     async def story(_: World) -> None:
-        await ProgramFaults("node-1").run(KUBE_PROXY, fail, print)
+        await ProgramFaults("node-1", float).run(KUBE_PROXY, fail, print)
 
     with pytest.raises(LookupError, match="no rules"):
         simulate(story)

@@ -8,6 +8,8 @@ import shlex
 
 import pytest
 
+from podwire.agents.node.units.commands import unit_commands
+from podwire.agents.node.units.unit import Unit
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.userland.shell.commands.table import COMMANDS, Commands
 from podwire.emulator.userland.shell.context import Buffer
@@ -17,6 +19,7 @@ from tests.support.programs.shells import memory, place
 
 UNKNOWN_OPTIONS = ("--no-such-option", "-%")
 SURPLUS = "no-such-word"
+UNIT_COMMANDS = unit_commands({"kubelet": Unit("kubelet", float)}, None)
 # Commands for which every word is data.
 ANY_WORD = {"echo", "false", "printf", "true", "yes"}
 # Valid arguments of each command, by default none.  Quotes keep an option and its value together.
@@ -47,6 +50,7 @@ LINES = {
     "iptables": "'-S INPUT'", "iptables-nft": "'-S INPUT'", "iptables-legacy": "'-S INPUT'",
     "tc": "qdisc add dev lo root netem delay 1ms", "ethtool": "-k lo", "iperf3": "'-c 127.0.0.1'",
     "nstat": "-z 'Tcp*'",
+    "systemctl": "status kubelet", "journalctl": "'-u kubelet' '-n 5'",
     "ipset": "list", "nft": "list ruleset",
 }  # fmt: skip
 # Commands that take any number of names that need not exist.
@@ -63,7 +67,7 @@ async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:
     ctx = place(memory(a="x\n", b="x\n"), b"")
     KernelTimers(ctx.kernel)
     ctx.ns.link_set("lo", up=True)
-    ctx.commands, ctx.cwd = Commands(lambda command: True), "/src"
+    ctx.commands, ctx.cwd = Commands(lambda command: True, UNIT_COMMANDS), "/src"
     ctx.stdout = ctx.stderr = output = Buffer()
     try:
         async with asyncio.timeout(60):
@@ -89,7 +93,7 @@ async def skipped_words(name: str) -> list[str]:
     return skipped
 
 
-@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - ANY_WORD))
+@pytest.mark.parametrize("name", sorted({*COMMANDS, *UNIT_COMMANDS} - ANY_WORD))
 def test_unknown_words_are_rejected(name: str) -> None:
     with contextlib.closing(SimLoop()) as loop:
         skipped = loop.run_until_complete(skipped_words(name))

@@ -1,0 +1,1 @@
+"""The daemons of a node as systemd units: their logs, systemctl and journalctl."""

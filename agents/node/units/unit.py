@@ -1,0 +1,90 @@
+"""The state of one daemon of a node."""
+
+from __future__ import annotations
+
+import asyncio
+import dataclasses
+from typing import TYPE_CHECKING
+
+from podwire.agents.node.units.journal import CopyingLog, Journal
+from podwire.emulator.host.gate import Gate
+from podwire.emulator.net.faults import CRASH, SLOW
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.faults import ProcessFault
+
+
+class Unit:
+    """A daemon's fault and log.  ``changed`` and ``killed`` are replaced after they are set."""
+
+    def __init__(self, name: str, now: Callable[[], float]) -> None:
+        self.name = name
+        self.fault: ProcessFault | None = None
+        self.gate = Gate()
+        self.journal = Journal(now)
+        # When it last started or ended.
+        self.since = now()
+        # It is down because of ``systemctl stop``.
+        self.is_stopped = False
+        self.changed = asyncio.Event()
+        self.killed = asyncio.Event()
+        # Called when it starts again.
+        self.on_restart: Callable[[], None] = lambda: None
+        self._now = now
+
+    @property
+    def state(self) -> str:
+        """What ``systemctl is-active`` prints; systemd does not notice that a daemon hangs."""
+        if not self.gate.is_dead:
+            return "active"
+        return "inactive" if self.is_stopped else "failed"
+
+    def attach(self, env: RoleEnv) -> RoleEnv:
+        """Return the daemon's environment with this unit's gate and journal."""
+        return dataclasses.replace(env, log=CopyingLog(env.log, self._log), gate=self.gate)
+
+    def _log(self, text: str) -> None:
+        if self.gate.is_open:
+            self.journal.write(self.name, text)
+
+    def set_fault(self, fault: ProcessFault | None) -> None:
+        """Replace the fault."""
+        if fault == self.fault:
+            return
+        self.fault, was_dead = fault, self.gate.is_dead
+        is_dead = fault is not None and fault.kind == CRASH
+        self.gate.set(
+            is_open=fault is None or fault.kind == SLOW,
+            is_dead=is_dead,
+            delay_s=0 if fault is None else fault.delay_s,
+        )
+        if is_dead and not was_dead:
+            self._end(is_clean=self.is_stopped)
+        elif was_dead and not is_dead:
+            self._start()
+        self._notify()
+
+    def restart(self) -> None:
+        """End the running daemon and start it again."""
+        self._end(is_clean=True)
+        self._start()
+        self._notify()
+
+    def _end(self, *, is_clean: bool) -> None:
+        killed = f"{self.name}.service: Main process exited, code=killed, status=9/KILL"
+        self.journal.write("systemd[1]", f"Stopped {self.name}.service." if is_clean else killed)
+        self.since = self._now()
+        self.killed.set()
+        self.killed = asyncio.Event()
+
+    def _start(self) -> None:
+        self.journal.write("systemd[1]", f"Started {self.name}.service.")
+        self.since, self.is_stopped = self._now(), False
+        self.on_restart()
+
+    def _notify(self) -> None:
+        self.changed.set()
+        self.changed = asyncio.Event()

@@ -1,0 +1,159 @@
+"""Faults of a node's daemons, systemctl and journalctl, in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.emulator.base.errors import UsageError
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+pytestmark = pytest.mark.slow
+
+
+def pod(name: str, node: str) -> dict[str, Any]:
+    container = {"name": "main", "image": "busybox", "command": ["sleep", "9999"]}
+    spec = {"nodeName": node, "containers": [container]}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+
+
+async def sh(cluster: Cluster, script: str, node: str = "node-1") -> str:
+    done = await cluster.exec(node, "sh", "-c", script)
+    return done.stdout + done.stderr
+
+
+async def start(cluster: Cluster, name: str = "web") -> str:
+    """Start a pod on node-1, and return its address."""
+    await cluster.apply(pod(name, "node-1"))
+    await cluster.wait(f"pod/{name}")
+    return (await cluster.get(f"pod/{name}"))["status"]["podIP"]
+
+
+async def reaches(cluster: Cluster, address: str) -> bool:
+    return (await cluster.exec("node-0", "ping", "-c1", "-W1", address)).exit_code == 0
+
+
+async def readiness(cluster: Cluster) -> str:
+    conditions = (await cluster.get("node/node-1"))["status"]["conditions"]
+    return next(each["status"] for each in conditions if each["type"] == "Ready")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_flanneld_repairs_only_while_it_runs(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    web = await start(cluster)
+    for fault in (cluster.crash, cluster.hang, lambda name: cluster.slow(name, delay=30)):
+        async with fault("node-1/flanneld"):
+            await sh(cluster, "iptables -t nat -F FLANNEL-POSTRTG")
+            await asyncio.sleep(12)
+            assert "MASQUERADE" not in await sh(cluster, "iptables -t nat -S FLANNEL-POSTRTG")
+            assert await reaches(cluster, web)
+        await asyncio.sleep(6)
+        assert "MASQUERADE" in await sh(cluster, "iptables -t nat -S FLANNEL-POSTRTG")
+    await sh(cluster, "ip link del flannel.1")
+    assert not await reaches(cluster, web)
+    assert await sh(cluster, "systemctl restart flanneld.service") == ""
+    await asyncio.sleep(2)
+    assert await reaches(cluster, web)
+    log = await sh(cluster, "journalctl -u flanneld --no-pager")
+    assert "node-1 flanneld: Running backend." in log.rpartition("Started flanneld.service.")[2]
+    assert "Stopped" not in await sh(cluster, "journalctl -u kube-proxy")
+    with pytest.raises(UsageError, match="no daemon 'felix' with the network flannel"):
+        async with cluster.crash("node-1/felix"):
+            pass
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_containers_outlive_the_kubelet(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    web = await start(cluster)
+    async with cluster.crash("node-1/kubelet"):
+        assert await sh(cluster, "systemctl is-active kubelet; echo $?") == "failed\n3\n"
+        await cluster.apply(pod("late", "node-1"))
+        await asyncio.sleep(70)
+        assert await readiness(cluster) == "Unknown"
+        assert (await cluster.get("pod/late"))["status"]["phase"] == "Pending"
+        assert await reaches(cluster, web)
+    await cluster.wait("pod/late")
+    await cluster.wait("pod/web")
+    assert await readiness(cluster) == "True"
+    status = (await cluster.get("pod/web"))["status"]
+    assert (status["podIP"], status["containerStatuses"][0]["restartCount"]) == (web, 0)
+    async with cluster.slow("node-1/kubelet", delay=5):
+        began = asyncio.get_running_loop().time()
+        await start(cluster, "slow")
+        assert 4 < asyncio.get_running_loop().time() - began < 15
+    await cluster.delete("node/node-1")
+    await sh(cluster, "systemctl restart kubelet")
+    await asyncio.sleep(12)
+    assert await readiness(cluster) == "True"
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_systemctl_agrees_with_the_faults(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    following = asyncio.create_task(sh(cluster, "timeout 5 journalctl -fu kube-proxy -n0 -o cat"))
+    await asyncio.sleep(1)
+    shown = await sh(cluster, "systemctl stop kube-proxy; systemctl status kube-proxy; echo $?")
+    assert "Active: inactive (dead) since" in shown
+    assert shown.endswith("systemd[1]: Stopped kube-proxy.service.\n3\n")
+    assert await following == "Stopped kube-proxy.service.\n"
+    assert "node-1/kube-proxy is down" in str(await cluster.trace("node-1", "node-0:81"))
+    assert await sh(cluster, "systemctl start kube-proxy; systemctl is-active kube-proxy") == (
+        "active\n"
+    )
+    async with cluster.hang("node-1/kubelet"):
+        assert await sh(cluster, "systemctl is-active kubelet") == "active\n"
+        await sh(cluster, "systemctl restart kubelet")
+        await start(cluster)
+    assert "node-1/kube" not in str(await cluster.trace("node-1", "node-0:81"))
+    assert "could not be found" in await sh(cluster, "systemctl stop bird")
+    await sh(cluster, "iptables -A OUTPUT -p icmp -j LOG --log-prefix seen; ping -c1 127.0.0.1")
+    assert "node-1 kernel: seen" in await sh(cluster, "journalctl -k -n 1")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False, network="calico")
+async def test_calico_forwards_without_its_daemons(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    web = await start(cluster)
+    await asyncio.sleep(1)
+    assert await reaches(cluster, web)
+    rules = "iptables -S | sort"
+    before = await sh(cluster, rules)
+    async with cluster.crash("node-1/bird"), cluster.crash("node-1/felix"):
+        await asyncio.sleep(10)
+        assert "Established" not in await sh(cluster, "birdcl show protocols", "node-0")
+        assert await reaches(cluster, web)
+        route = (await sh(cluster, "ip route | grep via | grep bird")).split()[0]
+        await sh(cluster, f"ip route del {route}; iptables -F cali-FORWARD")
+        await asyncio.sleep(40)
+        assert route not in await sh(cluster, "ip route")
+        assert await sh(cluster, rules) != before
+    await asyncio.sleep(10)
+    assert route in await sh(cluster, "ip route")
+    assert await sh(cluster, rules) == before
+    async with cluster.hang("node-1/felix"):
+        new = await start(cluster, "new")
+        assert not await reaches(cluster, new)
+    await asyncio.sleep(1)
+    assert await reaches(cluster, new)
+    # A restarted felix removes the rules of a pod that was deleted while it was down.
+    async with cluster.crash("node-1/felix"):
+        await cluster.delete("pod/new")
+        await asyncio.sleep(40)
+    await asyncio.sleep(1)
+    assert await sh(cluster, rules) == before
+    with pytest.raises(UsageError, match="hang is not emulated for bird"):
+        async with cluster.hang("node-1/bird"):
+            pass
+    # A node boots without the daemons that are down.
+    async with cluster.crash("node-1/felix"), cluster.crash("node-1/kubelet"):
+        async with cluster.crash("node-1"):
+            pass
+        assert await sh(cluster, "systemctl is-active felix bird") == "failed\nactive\n"
+    await asyncio.sleep(30)
+    assert await reaches(cluster, await start(cluster, "again"))
