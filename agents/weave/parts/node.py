@@ -69,6 +69,7 @@ RETRY_S: Final = 1.0
 HEAR_S: Final = 2.0
 # How long a node waits for those before it in the cluster file, if they join in order.
 TURN_S: Final = 30.0
+ROUTE_POLL_S: Final = 0.01
 
 
 def peer_name(node: UnderlayEntry) -> int:
@@ -355,7 +356,7 @@ class WeaveNode(NodeNetwork):
                     await heard.wait()
 
     async def _wait_for_turn(self) -> None:
-        """Wait until the nodes that are listed before this one have addresses."""
+        """Wait until the nodes that are listed before this one have addresses and are reachable."""
         names = [peer_name(node) for node in self._nodes]
         before = {*names[: names.index(self._name)]}
         try:
@@ -363,6 +364,10 @@ class WeaveNode(NodeNetwork):
                 while not before <= self._allocator.ring.peers():
                     self._changed.clear()
                     await self._changed.wait()
+                # The ring can arrive before the topology.  A request that cannot be sent to the
+                # chosen donor would go to another one, and the addresses would depend on timing.
+                while not before <= self._mesh.routes.gossip_unicast.keys():  # noqa: ASYNC110
+                    await asyncio.sleep(ROUTE_POLL_S)
         except TimeoutError:
             self._env.log.warning("a node listed before this one has no addresses yet")
 

@@ -1,0 +1,26 @@
+"""With ``joining: inOrder`` and a seed, each node gets the same addresses in every run."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from podwire.agents.weave.network import IN_ORDER, Weave
+from podwire.emulator.net.addr import Prefix
+from podwire.networks import LinkQuality, World, simulate, start_nodes
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+NETWORK = Weave(Prefix.parse("10.32.0.0/12"), joining=IN_ORDER, seed=25)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_the_last_node_requests_addresses_from_the_same_peer(seed: int, tmp_path: Path) -> None:
+    async def scenario(world: World) -> list[str]:
+        world.fabric.default = LinkQuality(latency_s=0.001, jitter_s=0.005)
+        nodes = await start_nodes(world, NETWORK, tmp_path, count=3)
+        return [(await node.add_pod()).ip for node in nodes[1:]]
+
+    assert simulate(scenario, seed=seed) == ["10.44.0.1", "10.36.0.1"]
