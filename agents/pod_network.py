@@ -91,6 +91,8 @@ class Network:
     hidden_comments: ClassVar[str] = ""
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
+    # The daemons that faults and ``systemctl`` can stop; only flanneld, bird and felix so far.
+    units: ClassVar[tuple[str, ...]] = ()
     # The number of routers between a node and a remote pod; 0 if they share an Ethernet segment.
     routers: ClassVar[int] = 1
     # The service account in kube-system that the node daemons use in clusters with RBAC.
@@ -261,7 +263,7 @@ class Machine:
     # For a network that ``can_gather``: read and apply the state of other nodes inside this
     # ``async with`` block.  It waits until they have started; ``podwire up`` waits until it exits.
     reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
-    # ``supervise(name, env, daemon, before_kill)`` runs a daemon of ``NETWORK_DAEMONS`` until
+    # ``supervise(name, env, daemon, before_kill)`` runs one of ``Network.units`` until
     # cancelled.  A crash or restart calls ``before_kill`` and cancels the daemon; to hang or be
     # slow, the daemon waits at ``env.gate``.
     supervise: Callable[

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 
 from podwire.agents.pod_network import Network, Ports, require_subnets
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.wire import vxlan
 
 if TYPE_CHECKING:
@@ -64,6 +65,7 @@ class Calico(Network):
     # felix marks its own rules with a hash in a comment.
     hidden_comments: ClassVar[str] = r"cali:\S{16}"
     transport: ClassVar[str] = "Calico's IP-in-IP tunnel"
+    units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
     account: ClassVar[str] = "calico-node"
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": "The range of the first IPPool.",

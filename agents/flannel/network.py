@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 from podwire.agents.pod_network import Network, require_subnets
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.faults import FLANNELD
 
 if TYPE_CHECKING:
     import random
@@ -54,6 +55,7 @@ class Flannel(Network):
     can_gather: ClassVar[bool] = True
     etcd_prefix: ClassVar[str] = "/coreos.com"
     transport: ClassVar[str] = "flannel's VXLAN"
+    units: ClassVar[tuple[str, ...]] = (FLANNELD,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": "The range from which each node leases a subnet, /28 or larger.",
         "subnetLen": (

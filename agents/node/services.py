@@ -20,7 +20,7 @@ from podwire.agents.node.speaker import Speaker
 from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
-from podwire.emulator.net.faults import KUBE_PROXY, KUBELET, NETWORK_DAEMONS
+from podwire.emulator.net.faults import KUBE_PROXY, KUBELET
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
@@ -66,7 +66,7 @@ class Services:
         self._has_rules = asyncio.Event()
         self._host_namespaces: HostNamespaces | None = None
         self.faults = NodeFaults(config, env, kernel, uplink.links)
-        names = NETWORK_DAEMONS.get(config.pod_network.name, ()) if config.has_kubelet else ()
+        names = config.pod_network.units if config.has_kubelet else ()
         if self.waiting_for:
             names = (KUBELET, KUBE_PROXY, *names)
         self.units = {name: self.faults.programs.unit(name) for name in names}

@@ -36,8 +36,6 @@ FLANNELD: Final = "flanneld"
 BIRD: Final = "bird"
 FELIX: Final = "felix"
 DAEMONS: Final = (KUBELET, KUBE_PROXY, FLANNELD, BIRD, FELIX)
-# Those of each pod network.
-NETWORK_DAEMONS: Final = {"flannel": (FLANNELD,), "calico": (BIRD, FELIX)}
 DNS: Final = "dns"
 _DNS_PORT: Final = 53
 

@@ -7,6 +7,7 @@ import contextlib
 import math
 from typing import TYPE_CHECKING, Final, Protocol
 
+from podwire.agents import networks
 from podwire.agents.node.core.fault_state import FaultState, faults_message
 from podwire.agents.node.fault_store import broadcast, distribute
 from podwire.emulator.base.errors import PodwireError, UsageError
@@ -27,7 +28,6 @@ from podwire.emulator.net.faults import (
     KUBE_PROXY,
     KUBELET,
     MACHINE,
-    NETWORK_DAEMONS,
     POD,
     POWEROFF,
     SLOW,
@@ -244,7 +244,8 @@ class Injector:
             return (ProcessFault(kind, name, delay_s=delay_s),)
         nodes = [each["name"] for each in self._status["nodes"] if each.get("node_name", True)]
         network = self._status.get("network", "")
-        daemons = (KUBELET, KUBE_PROXY, *NETWORK_DAEMONS.get(network, ()))
+        units = networks.find(network).units if network in networks.NAMES else ()
+        daemons = (KUBELET, KUBE_PROXY, *units)
         places = {DNS: [""], KUBE_PROXY: nodes}
         places |= {f"{node}/{daemon}": [node] for node in nodes for daemon in daemons}
         if name not in places:
