@@ -91,7 +91,7 @@ class Network:
     hidden_comments: ClassVar[str] = ""
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
-    # The daemons that faults and ``systemctl`` can stop; only flanneld, bird and felix so far.
+    # The daemons that faults and ``systemctl`` can stop; only built-in networks have them so far.
     units: ClassVar[tuple[str, ...]] = ()
     # The number of routers between a node and a remote pod; 0 if they share an Ethernet segment.
     routers: ClassVar[int] = 1
@@ -269,6 +269,8 @@ class Machine:
     supervise: Callable[
         [str, RoleEnv, Daemon, Callable[[], None] | None], Coroutine[Any, Any, None]
     ] = _unsupervised
+    # ``unit_env(name, env)`` adds the gate and journal of a unit, for objects that outlive a run.
+    unit_env: Callable[[str, RoleEnv], RoleEnv] = lambda name, env: env
 
 
 class NodeNetwork:

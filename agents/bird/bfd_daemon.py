@@ -21,6 +21,7 @@ from podwire.agents.bird.core.monitoring.bfd import (
 )
 from podwire.agents.bird.ctl.core.show_daemon import BfdRow
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.gate import Gate
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.udp.held_ports import HeldPorts
@@ -64,12 +65,14 @@ class BfdDaemon:
         nic: str = "eth0",
         guard: PeerUidCheck = FOR_ALL,
         is_node: Callable[[str], bool] = lambda host: False,
+        gate: Gate | None = None,
     ) -> None:
         """``host`` is our sockets' address; ``on_down`` is called with a neighbour that failed.
 
         ``ports`` are those of one hop and of several, ``nic`` where neighbours of one hop are.
         ``guard`` drops packets of other users of the machine; for ``is_node`` see its ``senders``.
         """
+        self._gate = gate or Gate()
         self._guard = guard
         self._is_node = is_node
         self._senders: dict[bool, Senders | None] = {}
@@ -231,6 +234,8 @@ class BfdDaemon:
     # -- turns -------------------------------------------------------------------------------------
 
     def _after_input(self) -> None:
+        if self._gate.holds(self._after_input):
+            return
         failed = [key for key, session in self._sessions.items() if session.failed]
         for (neighbor, multihop), session in list(self._sessions.items()):
             for data in session.datagrams_to_send():

@@ -18,6 +18,7 @@ from podwire.agents.bird.pending import PendingConnections
 from podwire.agents.bird.tcp import dial_tcp, protect_accepted, reason_of, set_md5
 from podwire.agents.bird.transport import TcpConnection
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.gate import Gate
 from podwire.emulator.host.sockets.listener import BACKLOG
 from podwire.emulator.net.addr import format_ip, parse_ip
 
@@ -52,6 +53,7 @@ class BirdDaemon:
         on_event: Callable[[Event], None] | None = None,
         patience_s: float = 0.0,
         emulated: EmulatedTcp | None = None,
+        gate: Gate | None = None,
     ) -> None:
         """``local_host`` is the host address to dial from, ``emulated`` a second way to neighbours.
 
@@ -60,6 +62,7 @@ class BirdDaemon:
         different moments.  With 0 it is refused at once, as in BIRD.
         """
         self.speaker = speaker
+        self.gate = gate or Gate()
         # The loop everything runs on; make a BirdDaemon on it.
         self.loop = asyncio.get_running_loop()
         self.listen_address = listen
@@ -209,7 +212,7 @@ class BirdDaemon:
 
     def after_input(self) -> None:
         """Handle the core's output; to be called after any call of ``speaker``."""
-        if self._is_closed:
+        if self._is_closed or self.gate.holds(self._after):
             return
         self._drain()
         self._arm()
@@ -227,6 +230,11 @@ class BirdDaemon:
         An exception of the core ends ``run``, so that the supervisor starts the daemon again; else
         it would only be logged by the loop, and a session would hang.
         """
+        if not self.gate.holds(lambda: self.do_now(what)):
+            self.do_now(what)
+
+    def do_now(self, what: Callable[[], object]) -> None:
+        """Like ``do``, but a paused daemon delays only the output."""
         try:
             what()
         except Exception as error:
@@ -409,7 +417,7 @@ class BirdDaemon:
             neighbor = self._name_of(host)
             if neighbor is not None and self.speaker.has_neighbor(neighbor):
                 self._pending.release(tcp)
-                self.do(functools.partial(tcp.accept, host))
+                self.do_now(functools.partial(tcp.accept, host))
 
     def _protect(self, tcp: TcpConnection, neighbor: int) -> None:
         """Give an accepted connection its TTL rules."""

@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.agents.bird.core.speaker import Speaker
+    from podwire.emulator.host.gate import Gate
 
 # The longest wait for a peer to take the last message.
 CLOSE_S: Final = 5.0
@@ -25,9 +26,13 @@ class TcpConnectionOwner(Protocol):
     """What a connection uses of the daemon."""
 
     speaker: Speaker
+    gate: Gate
 
     def do(self, what: Callable[[], object]) -> None:
         """Pass an input to the core and handle its output."""
+
+    def do_now(self, what: Callable[[], object]) -> None:
+        """Like ``do``, but a paused daemon delays only the output."""
 
     def accepted(self, tcp: TcpConnection, host: str) -> int | None:
         """A connection from a host address was accepted: its number in the core, or None."""
@@ -49,6 +54,7 @@ class TcpConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._closing: asyncio.TimerHandle | None = None
         self._dialled = number is not None
+        self._is_silent = False
 
     @property
     def socket(self) -> socket.socket | None:
@@ -74,6 +80,7 @@ class TcpConnection(asyncio.Protocol):
     def set_silent(self, silent: bool) -> None:
         """Stop reading, or go on."""
         assert self._transport is not None
+        self._is_silent = silent
         if silent and self._transport.is_reading():
             self._transport.pause_reading()
         elif not silent and not self._transport.is_reading():
@@ -92,7 +99,8 @@ class TcpConnection(asyncio.Protocol):
         if self._dialled:
             return
         host = transport.get_extra_info("peername")[0]
-        self._owner.do(lambda: self.accept(host))
+        # The kernel accepts connections for a paused daemon too, and closes them if it is killed.
+        self._owner.do_now(lambda: self.accept(host))
 
     def accept(self, host: str) -> None:
         """Become a peer's connection, or wait for its configuration, or end."""
@@ -112,9 +120,19 @@ class TcpConnection(asyncio.Protocol):
             self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
-        if self._number is not None and self._closing is None:
-            owner, number = self._owner, self._number
-            owner.do(lambda: owner.speaker.receive_data(number, data, now=self._loop.time()))
+        assert self._transport is not None
+        owner, number = self._owner, self._number
+        if number is None or self._closing is not None:
+            return
+        if owner.gate.holds(lambda: self._catch_up(data)):
+            self._transport.pause_reading()
+        else:
+            owner.do_now(lambda: owner.speaker.receive_data(number, data, now=self._loop.time()))
+
+    def _catch_up(self, data: bytes) -> None:
+        if self._number is not None:
+            self.set_silent(self._is_silent)
+            self.data_received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if self._closing is not None:

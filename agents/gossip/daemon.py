@@ -12,6 +12,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.gossip.core.events import StreamWanted
+from podwire.emulator.host.gate import Gate
 from podwire.emulator.net.addr import format_ip, parse_ip
 
 if TYPE_CHECKING:
@@ -72,11 +73,13 @@ class GossipDaemon(asyncio.DatagramProtocol):
         ip: int,
         on_event: Callable[[Event], None],
         on_wake: Callable[[], None] = lambda: None,
+        gate: Gate | None = None,
     ) -> None:
         """``ip`` is the node's emulated address; ``on_event`` gets all events of the member.
 
         ``on_wake`` is called when the member's timer has woken the process, for what can wait.
         """
+        self._gate = gate or Gate()
         self._member = member
         self._network = network
         self._directory = directory
@@ -87,6 +90,7 @@ class GossipDaemon(asyncio.DatagramProtocol):
         self._on_wake = on_wake
         self._loop = asyncio.get_running_loop()
         self._streams: set[asyncio.Task[None]] = set()
+        self._writers: dict[asyncio.StreamWriter, None] = {}
         self._socket: asyncio.DatagramTransport | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -107,6 +111,8 @@ class GossipDaemon(asyncio.DatagramProtocol):
             for task in self._streams:
                 task.cancel()
             server.close()
+            for writer in [*self._writers]:
+                writer.transport.abort()
             self._socket.close()
             self._socket = None
             self._host.close()
@@ -116,7 +122,7 @@ class GossipDaemon(asyncio.DatagramProtocol):
 
         All that waits while ``run`` is not running.
         """
-        if self._socket is None:
+        if self._socket is None or self._gate.holds(self.update):
             return
         while (event := self._member.next_event()) is not None:
             if isinstance(event, StreamWanted):
@@ -139,11 +145,15 @@ class GossipDaemon(asyncio.DatagramProtocol):
 
     def _wake(self) -> None:
         self._timer = None
+        if self._gate.holds(self._wake):
+            return
         self._member.handle_timer(now=self._loop.time())
         self._on_wake()
         self.update()
 
     def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
+        if self._gate.holds(lambda: self.datagram_received(data, addr), is_packet=True):
+            return
         ip = self._directory.real(parse_ip(addr[0]))
         self._member.receive_datagram(data, ip, addr[1], now=self._loop.time())
         self.update()
@@ -180,9 +190,13 @@ class GossipDaemon(asyncio.DatagramProtocol):
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         host, port = writer.get_extra_info("peername")[:2]
         exchange = self._member.accept_stream(self._directory.real(parse_ip(host)), port)
-        with contextlib.suppress(OSError):
-            async with asyncio.timeout(STREAM_TIMEOUT_S):
-                await self._carry(exchange, reader, writer)
+        self._writers[writer] = None
+        try:
+            with contextlib.suppress(OSError):
+                async with asyncio.timeout(STREAM_TIMEOUT_S):
+                    await self._carry(exchange, reader, writer)
+        finally:
+            del self._writers[writer]
 
     async def _carry(
         self, exchange: Exchange, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
@@ -192,6 +206,7 @@ class GossipDaemon(asyncio.DatagramProtocol):
             while not exchange.is_done:
                 await writer.drain()
                 data = await reader.read(_READ_SIZE)
+                await self._gate.before_sync()
                 exchange.receive_data(data, now=self._loop.time())
                 writer.write(exchange.data_to_send())
                 self.update()

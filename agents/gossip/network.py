@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 from podwire.agents.gossip.core.settings import PROFILES
 from podwire.agents.pod_network import Network, require_subnets
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import GOSSIP
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -39,6 +40,7 @@ class Gossip(Network):
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
     transport: ClassVar[str] = "IP in IP"
+    units: ClassVar[tuple[str, ...]] = (GOSSIP,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
         "podCIDR": "The range from which nodes claim subnets.",
         "subnetLen": (

@@ -54,6 +54,7 @@ class RpcServer:
         self._make_session = make_session
         self._update = update
         self._log = env.log
+        self._gate = env.gate
         self._clock = env.clock
         self._address_of = address_of
         # The last lines of the log, with their levels.
@@ -78,6 +79,7 @@ class RpcServer:
             self._has_clients.set()
             try:
                 while data := await reader.read(_READ_SIZE):
+                    await self._gate.before_sync()
                     session.receive_data(data, now=self._loop.time())
                     self._update()
                     self.flush()

@@ -47,6 +47,8 @@ class PolicyKeeper:
         self._changed = asyncio.Event()
         self._is_known = asyncio.Event()
         self._informers: SharedInformers | None = None
+        # From the end of one run until the next has synced, the kernel keeps the last rules.
+        self._is_stale = False
         # This node's pods and their addresses, which the API server learns later.
         self._own: dict[str, tuple[str, Mapping[str, Any]]] = {}
 
@@ -68,7 +70,10 @@ class PolicyKeeper:
     def protect(self, pod: Mapping[str, Any], ip: str) -> None:
         """Apply the known policies to a new pod of this node."""
         self._own[key_of(pod)] = (ip, pod)
-        self._apply()
+        if self._env.gate.is_healthy:
+            self._apply()
+        else:
+            self._changed.set()
 
     def delete_pod(self, ip: str) -> None:
         """A pod of this node has lost its address."""
@@ -90,9 +95,13 @@ class PolicyKeeper:
         ) as client:
             self._informers = SharedInformers(client, self._env.log)
             self._informers.informer(NETWORKPOLICIES).add_handler(self._object_changed)
-            async with asyncio.TaskGroup() as group:
-                group.create_task(self._informers.run(), name="networkpolicy.informers")
-                group.create_task(self._sync(self._informers), name="networkpolicy.sync")
+            try:
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(self._informers.run(), name="networkpolicy.informers")
+                    group.create_task(self._sync(self._informers), name="networkpolicy.sync")
+            finally:
+                self._is_stale = True
+                self._table.invalidate()
 
     def _object_changed(self, event: str, old: object, new: object) -> None:
         self._changed.set()
@@ -101,6 +110,7 @@ class PolicyKeeper:
         policies = informers.informer(NETWORKPOLICIES)
         follows_pods = False
         while True:
+            await self._env.gate.before_sync()
             await informers.wait_synced()
             self._changed.clear()
             if policies.lister.list() and not follows_pods:
@@ -108,6 +118,7 @@ class PolicyKeeper:
                 for resource in (PODS, NAMESPACES):
                     informers.informer(resource).add_handler(self._object_changed)
                 continue
+            self._is_stale = False
             self._apply()
             self._is_known.set()
             await asyncio.sleep(COLLECT_S)
@@ -120,6 +131,8 @@ class PolicyKeeper:
     # -- the kernel --------------------------------------------------------------------------------
 
     def _apply(self) -> None:
+        if self._is_stale:
+            return
         try:
             self._table.apply(self._compile())
         except PodwireError as error:

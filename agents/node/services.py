@@ -153,6 +153,7 @@ class Services:
             real_address=uplink.peers.real_address,
             reading_nodes=uplink.barrier.reading_nodes,
             supervise=self.faults.programs.supervise,
+            unit_env=lambda name, env: self.faults.programs.unit(name).attach(env),
         )
 
     async def _run_kubeproxy(self) -> None:

@@ -33,6 +33,12 @@ class Addresses:
         self._update = update
         allocator.on_lost = on_lost
         self._is_removed = False
+        self._waiting: set[Request] = set()
+
+    def cancel_requests(self) -> None:
+        """Fail the requests that wait, because the router has ended."""
+        for request in [*self._waiting]:
+            self.allocator.cancel(request)
 
     async def run(self) -> None:
         """Repeat requests that wait, until cancelled."""
@@ -69,11 +75,14 @@ class Addresses:
 
         request = begin(done)
         self._update()
+        self._waiting.add(request)
         try:
             await future
         except asyncio.CancelledError:
             self.allocator.cancel(request)
             raise
+        finally:
+            self._waiting.discard(request)
 
     def delete(self, ident: str) -> None:
         """Free all addresses of ``ident``; raises AddressError if it has none."""

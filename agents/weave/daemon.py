@@ -9,11 +9,13 @@ daemon.attach(namespace.device("vethwe-bridge"))  # of the kind "tap"
 from __future__ import annotations
 
 import asyncio
+import functools
 from typing import TYPE_CHECKING, Any, cast
 
 from podwire.agents.weave.core.mesh.events import ConnectWanted
 from podwire.agents.weave.core.mesh.pace import Pace
 from podwire.emulator.base.notices import reason_of
+from podwire.emulator.host.gate import Gate
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -39,7 +41,10 @@ class MeshDaemon(asyncio.DatagramProtocol):
         addresses: NodeAddresses,
         ip: str,
         on_event: Callable[[Event], None],
+        gate: Gate | None = None,
     ) -> None:
+        self.gate = gate or Gate()
+        self._has_ended = False
         self._mesh = mesh
         mesh.opens_first = addresses.opens_first
         self._network = network
@@ -67,6 +72,7 @@ class MeshDaemon(asyncio.DatagramProtocol):
             on_ready()
             await server.serve_forever()
         finally:
+            self._has_ended = True
             self.attach(None)
             for handle in (self._timer, self._update):
                 if handle is not None:
@@ -102,6 +108,8 @@ class MeshDaemon(asyncio.DatagramProtocol):
         if self._update is not None:
             self._update.cancel()
             self._update = None
+        if self._has_ended or self.gate.holds(self.update):
+            return
         mesh = self._mesh
         while True:
             while (event := mesh.next_event()) is not None:
@@ -140,20 +148,29 @@ class MeshDaemon(asyncio.DatagramProtocol):
 
     def _wake(self) -> None:
         self._timer = None
+        if self.gate.holds(self._wake):
+            return
         self._mesh.handle_timer(now=self._loop.time())
         self.update()
 
     # -- frames ------------------------------------------------------------------------------------
 
     def _capture(self, frame: bytes) -> None:
+        if not self.gate.is_healthy and self._holds(self._capture, frame):
+            return
         self._mesh.now = self._loop.time()
         self._mesh.data_plane.capture(frame)
         self.update_soon()
 
     def datagram_received(self, data: bytes, addr: tuple[str | Any, int]) -> None:
+        if not self.gate.is_healthy and self._holds(self.datagram_received, data, addr):
+            return
         self._mesh.now = self._loop.time()
         self._mesh.data_plane.receive_datagram(data, addr)
         self.update_soon()
+
+    def _holds(self, handle: Callable[..., None], *packet: object) -> bool:
+        return self.gate.holds(functools.partial(handle, *packet), is_packet=True)
 
     # -- connections -------------------------------------------------------------------------------
 
@@ -185,7 +202,9 @@ class MeshDaemon(asyncio.DatagramProtocol):
         """Queue an inbound connection until the rate limit admits it."""
 
         def begin() -> None:
-            if not socket.is_lost:
+            if self._has_ended:
+                socket.abort()
+            elif not socket.is_lost:
                 real = self._addresses.real(f"{address[0]}:{address[1]}")
                 connection = self._mesh.accept(real, now=self._loop.time())
                 socket.begin(connection)
@@ -244,8 +263,17 @@ class _Socket(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         assert self._connection is not None
+        assert self._transport is not None
+        if self._daemon.gate.holds(lambda: self._catch_up(data)):
+            self._transport.pause_reading()
+            return
         self._connection.receive_data(data, now=self._loop.time())
         self._daemon.update_soon()
+
+    def _catch_up(self, data: bytes) -> None:
+        if self._transport is not None and not self.is_lost:
+            self._transport.resume_reading()
+            self.data_received(data)
 
     def flush(self) -> None:
         """Write what the connection has, as long as the socket takes it."""

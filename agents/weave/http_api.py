@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
     from podwire.agents.weave.addresses import Addresses
+    from podwire.emulator.host.gate import Gate
 
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -44,11 +45,15 @@ class Router(Protocol):
         """Give the node itself an address in the network."""
 
 
-def make_app(router: Router, addresses: Addresses, *, clients: Collection[str]) -> web.Application:
+def make_app(
+    router: Router, addresses: Addresses, *, clients: Collection[str], gate: Gate | None = None
+) -> web.Application:
     """Return the API; only the addresses of ``clients`` may use it."""
 
     @web.middleware
     async def handle_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
+        if gate is not None:
+            await gate.before_sync()
         if request.remote not in clients:
             raise web.HTTPForbidden(text=f"access denied for {request.remote}\n")
         try:

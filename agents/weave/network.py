@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.pod_network import Network
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import WEAVE, WEAVE_NPC
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -43,6 +44,7 @@ class Weave(Network):
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "Weave identifies peers by their addresses"
     transport: ClassVar[str] = "Weave's mesh"
+    units: ClassVar[tuple[str, ...]] = (WEAVE, WEAVE_NPC)
     account: ClassVar[str] = "weave-net"
     routers: ClassVar[int] = 0
     field_descriptions: ClassVar[Mapping[str, str]] = {

@@ -155,8 +155,8 @@ class ClusterFaults(ClusterObjects):
 
         Its connections are reset.  ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
         ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
-        ``node-1/kubelet``, ``node-1/flanneld``, ``node-1/felix`` and ``node-1/bird`` are the other
-        daemons of a node; ``hang`` and ``slow`` reject bird.
+        A node's other daemons are named like ``node-1/kubelet``: ``flanneld``, ``felix``, ``bird``,
+        ``weave``, ``weave-npc`` and ``gossip``, depending on the network.
 
         Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
         not ready within 60 seconds.

@@ -77,6 +77,7 @@ class BirdControl:
         self.engine = Engine(self, dialect=dialect, version=version, config_name=config_name)
         self._sessions: dict[asyncio.Task[None], tuple[Session, asyncio.StreamWriter]] = {}
         self._timer: asyncio.TimerHandle | None = None
+        self._ended = asyncio.Event()
 
     async def run(self) -> None:
         """Serve until cancelled; UsageError if the socket cannot be made."""
@@ -92,6 +93,7 @@ class BirdControl:
         try:
             await asyncio.get_running_loop().create_future()
         finally:
+            self._ended.set()
             listener.unlink()
             server.close()
             if self._timer is not None:
@@ -116,6 +118,7 @@ class BirdControl:
                 writer.write(b"8007 Too many sessions\n")
                 return
             self._sessions[task] = (session, writer)
+            await self._until_running()
             await self._reply(writer, [self.engine.banner()])
             await self._serve(reader, writer, session)
         except OSError:
@@ -129,12 +132,27 @@ class BirdControl:
             with contextlib.suppress(OSError):
                 await writer.wait_closed()
 
+    async def _until_running(self) -> None:
+        """Wait while the daemon hangs or is slow; raises OSError if it ends meanwhile."""
+        gate = self._daemon.gate
+        if gate.is_healthy:
+            return
+        waits = [asyncio.create_task(each) for each in (gate.before_sync(), self._ended.wait())]
+        try:
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for task in waits:
+                task.cancel()
+        if self._ended.is_set():
+            raise ConnectionResetError
+
     async def _serve(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, session: Session
     ) -> None:
         buffer = b""
         skipping = False
         while data := await reader.read(MAX_COMMAND):
+            await self._until_running()
             *lines, buffer = (buffer + data).split(b"\n")
             for line in lines:
                 if skipping or len(line) > MAX_COMMAND:

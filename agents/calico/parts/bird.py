@@ -99,8 +99,14 @@ class NodeBird:
         self._speaker_config = config
         self.configured.set()
         self._reconfigured.set()
-        if self._control is not None:
-            self._control.configure(self._speaker_config)
+        self._reconfigure()
+
+    def _reconfigure(self) -> None:
+        daemon, control, config = self._daemon, self._control, self._speaker_config
+        if daemon is None or control is None or config is None:
+            return
+        if not daemon.gate.holds(self._reconfigure):
+            control.configure(config)
 
     async def run(self, env: RoleEnv) -> None:
         """Run until cancelled, from the first configuration on."""
@@ -146,6 +152,7 @@ class NodeBird:
             on_event=self._event,
             patience_s=UNKNOWN_PEER_TIMEOUT_S,
             emulated=self._emulated,
+            gate=env.gate,
         )
         self._notices = SessionNotices(speaker, env.log_event, self._described)
         control = self._control = BirdControl(
@@ -212,6 +219,7 @@ class NodeBird:
                 on_down=self._bfd_down,
                 guard=env.guard,
                 is_node=self._config.is_node,
+                gate=env.gate,
             )
             self._bfd.start()
         if settings.bmp is not None or settings.mrt_messages:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.streams import REMEMBERED
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -21,13 +22,15 @@ OVERHEAD: Final = 20
 PROTOCOL: Final = "gossip"
 # Pods reach the world with their node's address.  What comes through the tunnel and leaves through
 # it again takes a detour over this node.
-RULES: Final = """
+MASQUERADE: Final = "POSTROUTING -s {pods} ! -d {pods} -j MASQUERADE"
+DETOUR: Final = "FORWARD -i tunl0 -o tunl0 -j GOSSIP-DETOUR"
+RULES: Final = f"""
 *nat
--A POSTROUTING -s {pods} ! -d {pods} -j MASQUERADE
+-A {MASQUERADE}
 COMMIT
 *filter
 :GOSSIP-DETOUR - [0:0]
--I FORWARD -i tunl0 -o tunl0 -j GOSSIP-DETOUR
+-I {DETOUR}
 COMMIT
 """
 # If this node itself has to take a detour, such packets could run in circles.
@@ -55,6 +58,28 @@ class Dataplane:
         self._linux.link_set(TUNNEL, up=True)
         self._linux.sysctl["net.ipv4.ip_forward"] = 1
         self._linux.netfilter.restore(RULES.format(pods=self._pod_cidr))
+
+    def repair(self) -> None:
+        """Restore the tunnel, its address, the routes and the rules."""
+        linux = self._linux
+        if all(link.name != TUNNEL for link in linux.links()):
+            linux.link_add(TUNNEL, "ipip", mtu=self.mtu)
+        linux.link_set(TUNNEL, up=True)
+        linux.sysctl["net.ipv4.ip_forward"] = 1
+        present = [address.ip for address in linux.addrs() if address.dev == TUNNEL]
+        if self._subnets and self._subnets[0].network not in present:
+            linux.addr_add(TUNNEL, self._subnets[0].network, 32)
+        self._write_detours()
+        masquerade = MASQUERADE.format(pods=self._pod_cidr)
+        for table, verb, rule in (("nat", "-A", masquerade), ("filter", "-I", DETOUR)):
+            if rule not in run_iptables(linux.netfilter, ["-t", table, "-S"]).stdout:
+                linux.netfilter.restore(f"*{table}\n{verb} {rule}\nCOMMIT\n")
+        for route in (*map(_blackhole, self._subnets), *self._routes.values()):
+            linux.route_replace(route)
+
+    def _write_detours(self) -> None:
+        rules = "".join(NO_SECOND_DETOUR.format(subnet) for subnet in sorted(self._detours))
+        self._linux.netfilter.restore(f"*filter\n:GOSSIP-DETOUR - [0:0]\n{rules}COMMIT\n")
 
     def set_subnets(self, subnets: tuple[Prefix, ...]) -> None:
         """Set the subnets of the node's own pods; the tunnel has the first one's first address."""
@@ -87,8 +112,7 @@ class Dataplane:
         if detours != self._detours:
             # First the rules: there is no moment in which packets could run in circles.
             self._detours = detours
-            rules = "".join(NO_SECOND_DETOUR.format(subnet) for subnet in sorted(detours))
-            self._linux.netfilter.restore(f"*filter\n:GOSSIP-DETOUR - [0:0]\n{rules}COMMIT\n")
+            self._write_detours()
         for subnet in changes:
             self._set_route(subnet)
 

@@ -42,10 +42,11 @@ from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
+from podwire.emulator.net.faults import GOSSIP
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
     from podwire.agents.gossip.core.events import Event
     from podwire.agents.gossip.core.streams import MemberRecord
@@ -90,7 +91,7 @@ class GossipNode(NodeNetwork):
         config = machine.config
         self._machine = machine
         self._network = network
-        self._env = machine.env
+        self._env = machine.unit_env(GOSSIP, machine.env)
         self._dataplane = Dataplane(machine.kernel.root, machine.nic, network.pod_cidr)
         root = machine.kernel.root
         self._traffic = TunnelTraffic(
@@ -117,7 +118,7 @@ class GossipNode(NodeNetwork):
             pods,
             self._dataplane,
             rng=machine.env.rng,
-            log=machine.env.log,
+            log=self._env.log,
             known=self._known_subnets,
             announce=self._announce,
             renew_pods=machine.renew_pods,
@@ -132,43 +133,9 @@ class GossipNode(NodeNetwork):
             others = {
                 name: record._replace(incarnation=0, meta=b"") for name, record in others.items()
             }
-        self._member = (SerfMember if network.serf else Membership)(
-            config.name,
-            planned.ip,
-            rng=machine.env.rng,
-            now=asyncio.get_running_loop().time(),
-            meta=self._tags(()) if self._checks_peers else planned.meta,
-            seeds=[(parse_ip(node.underlay), PORT) for node in config.nodes],
-            settings=PROFILES[network.profile],
-            versions=versions,
-            expected=tuple(others.values()),
-            keys=None if self._keys is None else self._keys.open(machine.env.rng),
-            can_relay=lambda record: NodeTags.are_in(record.meta),
-        )
-        self._daemon = GossipDaemon(
-            self._member,
-            machine.sockets,
-            self._directory,
-            HostSockets(own.underlay, machine.env.guard),
-            machine.env.log,
-            ip=config.ip,
-            on_event=self._member_event,
-            on_wake=self._check_traffic,
-        )
-        self._serf: SerfTools | None = None
-        if isinstance(self._member, SerfMember):
-            self._serf = SerfTools(
-                self._member,
-                machine.env,
-                update=self._daemon.update,
-                address_of=self._address,
-                real=self._directory.real,
-                # The node's own programs, and those of the host, which come from the gateway.
-                clients=("127.0.0.1", format_ip(config.ip), format_ip(config.gateway)),
-                on_name_lost=self._name_lost,
-            )
-            self.commands = {"serf": SERF}
-            self.host_ports = (*HOST_PORTS, ("tcp", RPC_PORT))
+        self._planned = planned
+        self._has_run = False
+        self._create_member(self._tags(()) if self._checks_peers else planned.meta, others.values())
         self._routes = PodRoutes(config.name, network.pod_cidr, network.subnet_len)
         self._checking: asyncio.TimerHandle | None = None
         self._update: asyncio.Handle | None = None
@@ -178,20 +145,81 @@ class GossipNode(NodeNetwork):
         # Why this node does not take part any more.
         self._end = ""
 
+    def _create_member(self, meta: bytes, expected: Iterable[MemberRecord]) -> None:
+        """Create the state of one run of the daemon."""
+        machine, network, env = self._machine, self._network, self._env
+        config = machine.config
+        self._member = (SerfMember if network.serf else Membership)(
+            config.name,
+            self._planned.ip,
+            rng=env.rng,
+            now=asyncio.get_running_loop().time(),
+            meta=meta,
+            seeds=[(parse_ip(node.underlay), PORT) for node in config.nodes],
+            settings=PROFILES[network.profile],
+            versions=self._planned.versions,
+            expected=tuple(expected),
+            keys=None if self._keys is None else self._keys.open(env.rng),
+            can_relay=lambda record: NodeTags.are_in(record.meta),
+        )
+        self._daemon = GossipDaemon(
+            self._member,
+            machine.sockets,
+            self._directory,
+            HostSockets(self._own.underlay, env.guard),
+            env.log,
+            ip=config.ip,
+            on_event=self._member_event,
+            on_wake=self._check_traffic,
+            gate=env.gate,
+        )
+        self._serf: SerfTools | None = None
+        if isinstance(self._member, SerfMember):
+            self._serf = SerfTools(
+                self._member,
+                env,
+                update=self._daemon.update,
+                address_of=self._address,
+                real=self._directory.real,
+                # The node's own programs, and those of the host, which come from the gateway.
+                clients=("127.0.0.1", format_ip(config.ip), format_ip(config.gateway)),
+                on_name_lost=self._name_lost,
+            )
+            self.commands = {"serf": SERF}
+            self.host_ports = (*HOST_PORTS, ("tcp", RPC_PORT))
+
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Serve until cancelled."""
-        self._dataplane.start()
-        if not self._entries or not self._checks_peers:
-            self._subnets.start(self._now())
         self._directory.add(parse_ip(self._own.underlay), self._machine.config.ip)
         others = [*self._entries.values()]
         for node in others:
             self._directory.add(parse_ip(node.underlay), parse_ip(node.ip))
         self._machine.nodes_changed(others, [])
+        await self._machine.supervise(GOSSIP, daemon_env(GOSSIP), self._run_daemon, None)
+
+    def _restart(self) -> None:
+        """Rejoin through the members that were alive, as serf does with its snapshot."""
+        known = [
+            member._replace(incarnation=0, state=MemberState.ALIVE)
+            for member in self._member.members()
+            if member.state not in GONE and member.name != self._own.name
+        ]
+        self._end = ""
+        self._keys = self._key_file()
+        self._create_member(self._tags(self._subnets.current), known)
+        self._dataplane.repair()
+
+    async def _run_daemon(self, env: RoleEnv) -> None:
+        if self._has_run:
+            self._restart()
+        else:
+            self._has_run = True
+            self._dataplane.start()
+            if not self._entries or not self._checks_peers:
+                self._subnets.start(self._now())
         for member in self._member.members():
             self._routes.update(member)
         self._update_soon()
-        env = daemon_env("gossip")
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._run_subnets(env), name="gossip.subnets")
@@ -202,6 +230,7 @@ class GossipNode(NodeNetwork):
             for timer in (self._checking, self._update):
                 if timer is not None:
                     timer.cancel()
+            self._checking = self._update = None
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeNetwork``.  Another node may have the real address of one that was removed."""
@@ -275,6 +304,7 @@ class GossipNode(NodeNetwork):
         env.ready(f"pods get addresses from {self._subnets.current[0]}")
         while True:
             await asyncio.sleep(EMPTY_CHECK_S)
+            await env.gate.until_open()
             self._subnets.give_back(self._now())
 
     def _known_subnets(self) -> Known:
@@ -450,8 +480,8 @@ class GossipNode(NodeNetwork):
         faults = []
         if self._member.own.state is MemberState.LEFT:
             faults.append(
-                "has left the gossip cluster after 'serf leave'; restart the node with 'podwire "
-                "crash' and 'podwire heal'"
+                "has left the gossip cluster after 'serf leave'; run 'systemctl restart gossip' "
+                "on the node"
             )
         for state in (MemberState.SUSPECT, MemberState.DEAD):
             names = [member.name for member in self._member.members() if member.state is state]

@@ -66,7 +66,9 @@ class SerfTools:
         try:
             await self._server.run()
         finally:
+            self._vote = None
             server.close()
+            server.abort_clients()
 
     def event(self, event: Event) -> None:
         """Take in what happened."""

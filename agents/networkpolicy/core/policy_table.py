@@ -28,6 +28,10 @@ class PolicyTable:
             self._applied = rules
         self._put_in_front()
 
+    def invalidate(self) -> None:
+        """Make the next ``apply`` write all rules and sets, which others may have changed."""
+        self._applied = None
+
     def _program(self, rules: Rules) -> None:
         """Make sets before the rules that use them, and remove them after these."""
         netfilter = self._linux.netfilter

@@ -77,6 +77,7 @@ class Unit:
         killed = f"{self.name}.service: Main process exited, code=killed, status=9/KILL"
         self.journal.write("systemd[1]", f"Stopped {self.name}.service." if is_clean else killed)
         self.since = self._now()
+        self.gate.discard_held()
         self.killed.set()
         self.killed = asyncio.Event()
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import Prefix, format_mac
 from podwire.emulator.net.stack.devices.tap import Tap
+from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -17,9 +18,9 @@ if TYPE_CHECKING:
 BRIDGE: Final = "weave"
 # The own ranges: what comes for them from outside keeps its source address.
 NO_MASQUERADE: Final = "weaver-no-masq-local"
+_JUMP: Final = "-A POSTROUTING -j WEAVE\n"
 _NAT: Final = """*nat
 :WEAVE - [0:0]
--A POSTROUTING -j WEAVE
 -A WEAVE -m set --match-set weaver-no-masq-local dst -m comment --comment \
 "Prevent SNAT to locally running containers" -j RETURN
 -A WEAVE -s {pods} -d 224.0.0.0/4 -j RETURN
@@ -39,13 +40,26 @@ class Dataplane:
         self._pods = pods
         self._ranges: list[AddressRange] = []
         self._has_nat = False
-        linux.link_add(BRIDGE, "bridge", mac=mac, mtu=mtu)
-        linux.link_set(BRIDGE, up=True)
+        self._mac = mac
         linux.sysctl["net.ipv4.ip_forward"] = 1
-        linux.netfilter.sets.create(NO_MASQUERADE, "hash:net")
+
+    def start(self) -> None:
+        """Create the bridge and the set if they are missing; ``expose`` then rewrites the rules."""
+        linux = self._linux
+        self._ranges, self._has_nat = [], False
+        if not self._exists(BRIDGE):
+            linux.link_add(BRIDGE, "bridge", mac=self._mac, mtu=self.mtu)
+        linux.link_set(BRIDGE, up=True)
+        if linux.netfilter.sets.find(NO_MASQUERADE) is None:
+            linux.netfilter.sets.create(NO_MASQUERADE, "hash:net")
+
+    def _exists(self, name: str) -> bool:
+        return any(link.name == name for link in self._linux.links())
 
     def add_port(self, name: str) -> Tap:
         """Add a port to the bridge whose wire is a program."""
+        if self._exists(name):
+            self._linux.link_del(name)
         self._linux.link_add(name, "tap", mtu=self.mtu)
         self._linux.link_set(name, master=BRIDGE, up=True)
         device = self._linux.device(name)
@@ -69,7 +83,10 @@ class Dataplane:
             self._linux.addr_add(BRIDGE, *address, broadcast=subnet.broadcast)
         if not skip_nat and not self._has_nat:
             self._has_nat = True
-            self._linux.netfilter.restore(_NAT.format(pods=self._pods))
+            netfilter = self._linux.netfilter
+            netfilter.restore(_NAT.format(pods=self._pods))
+            if _JUMP not in run_iptables(netfilter, ["-t", "nat", "-S", "POSTROUTING"]).stdout:
+                netfilter.restore(f"*nat\n{_JUMP}COMMIT\n")
 
     def hide(self) -> None:
         """Take the bridge's addresses away."""

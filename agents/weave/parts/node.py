@@ -44,11 +44,11 @@ from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
-from podwire.emulator.net.aio.stack_http import StackSite
+from podwire.emulator.net.faults import WEAVE, WEAVE_NPC
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.underlay_map import UnderlayEntry
@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.events import Event
     from podwire.agents.weave.network import Weave
+    from podwire.emulator.host.role import RoleEnv
 
 # The bridge's port to the mesh.
 PORT_DEVICE: Final = "vethwe-bridge"
@@ -95,7 +96,7 @@ class WeaveNode(NodeNetwork):
     host_ports = (("tcp", MESH_PORT), ("udp", MESH_PORT), ("tcp", API_PORT))
 
     def __init__(self, network: Weave, machine: Machine) -> None:
-        config, env = machine.config, machine.env
+        config, env = machine.config, machine.unit_env(WEAVE, machine.env)
         self._machine, self._network, self._env = machine, network, env
         self._nodes = config.nodes
         own = next((node for node in config.nodes if node.name == config.name), None)
@@ -105,11 +106,36 @@ class WeaveNode(NodeNetwork):
         linux = machine.kernel.root
         mac = self._name.to_bytes(6, "big")
         self._dataplane = Dataplane(linux, network.pod_cidr, mac, network.mtu)
-        addresses = self._node_addresses = NodeAddresses(
+        self._node_addresses = NodeAddresses(
             own.underlay,
             [(node.underlay, node.ip) for node in config.nodes],
             machine.real_address,
         )
+        self._store = KeptFile(config.root / STORE, env.log)
+        # Why the last connection with a peer ended.
+        self._ended: dict[int, str] = {}
+        # Why programs that are no nodes could not join.
+        self._rejections = RateLimitedWarnings()
+        # Set when the ring or an address has changed.
+        self._changed = asyncio.Event()
+        self._has_run = False
+        self._create_router()
+        self._is_removed = False
+        # Containers that need new addresses; set when there are some.
+        self._lost: list[str] = []
+        self._has_lost = asyncio.Event()
+        npc = machine.unit_env(WEAVE_NPC, machine.env)
+        self._policies = PolicyKeeper(linux, LAYOUT, config.kubernetes_name, npc)
+        self.plugin = self._pods = WeavePods(
+            machine.kernel, self._dataplane, self._addresses, self._policies, env.gate
+        )
+        self.commands = {"weave": weave_command(self._dataplane)}
+
+    def _create_router(self) -> None:
+        """Create the state of one run of the router; only the store and the kernel outlast it."""
+        machine, network, env = self._machine, self._network, self._env
+        config, addresses = machine.config, self._node_addresses
+        self._dataplane.start()
         self._mesh = Mesh(
             self._name,
             config.name,
@@ -120,17 +146,10 @@ class WeaveNode(NodeNetwork):
             shown_address=addresses.shown,
             can_connect=addresses.can_connect,
         )
-        self._store = KeptFile(config.root / STORE, env.log)
-        # Why the last connection with a peer ended.
-        self._ended: dict[int, str] = {}
-        # Why programs that are no nodes could not join.
-        self._rejections = RateLimitedWarnings()
-        # Set when the ring or an address has changed.
-        self._changed = asyncio.Event()
         allocator = self._allocator = self._make_allocator()
         allocator.connect(self._mesh.add_channel(CHANNEL, allocator))
         self._daemon = MeshDaemon(
-            self._mesh, machine.sockets, addresses, format_ip(config.ip), self._mesh_event
+            self._mesh, machine.sockets, addresses, format_ip(config.ip), self._mesh_event, env.gate
         )
         self._daemon.attach(self._dataplane.add_port(PORT_DEVICE))
         self._addresses = Addresses(allocator, self._daemon.update, self._restart_ipam)
@@ -141,13 +160,6 @@ class WeaveNode(NodeNetwork):
             env,
             lambda peer: peer in self._mesh.routes.unicast,
         )
-        self._is_removed = False
-        # Containers that need new addresses; set when there are some.
-        self._lost: list[str] = []
-        self._has_lost = asyncio.Event()
-        self._policies = PolicyKeeper(linux, LAYOUT, config.kubernetes_name, env)
-        self.plugin = WeavePods(machine.kernel, self._dataplane, self._addresses, self._policies)
-        self.commands = {"weave": weave_command(self._dataplane)}
 
     def _make_allocator(self) -> Allocator:
         """The allocator with what was stored, or without it if that cannot be used."""
@@ -209,23 +221,37 @@ class WeaveNode(NodeNetwork):
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Serve until cancelled."""
-        env = daemon_env("weave")
+        machine = self._machine
+        machine.nodes_changed([node for node in self._nodes if node is not self._own], [])
+
+        async def npc(env: RoleEnv) -> None:
+            await self._policies.run(machine.config.kubeconfig, machine.servers)
+
+        async with asyncio.TaskGroup() as group:
+            for name, env, daemon in (
+                (WEAVE, daemon_env(WEAVE), self._run_router),
+                (WEAVE_NPC, machine.env.child(WEAVE_NPC), npc),
+            ):
+                group.create_task(machine.supervise(name, env, daemon, None), name=name)
+
+    async def _run_router(self, env: RoleEnv) -> None:
+        if self._has_run:
+            self._create_router()
+            self._pods.use(self._addresses)
+        self._has_run = True
         conf = self._machine.config.root / CONF_FILE
         conf.parent.mkdir(parents=True, exist_ok=True)
         conf.write_text(CONF)
         others = [node for node in self._nodes if node is not self._own]
-        self._machine.nodes_changed(others, [])
         kubeconfig, servers = self._machine.config.kubeconfig, self._machine.servers
         heard = asyncio.Event()
         self._allocator.when_heard(heard.set)
-        async with asyncio.TaskGroup() as group:
+        async with self._serving_api(), asyncio.TaskGroup() as group:
             ready = asyncio.Event()
             group.create_task(self._daemon.run(ready.set), name="weave.mesh")
             await ready.wait()
-            await self._serve_api()
             self.connect([node.ip for node in others], replace=False)
             group.create_task(self._addresses.run(), name="weave.addresses")
-            group.create_task(self._policies.run(kubeconfig, servers), name="weave.npc")
             await self._wait_for_others(heard)
             joins_alone = self._machine.config.joins_later
             group.create_task(
@@ -233,6 +259,7 @@ class WeaveNode(NodeNetwork):
             )
             if joins_alone and not self._allocator.ring.owned_by(self._name):
                 await self._takeover.until_listed()
+            await self._pods.reclaim()
             address = await self._own_address()
             group.create_task(self._follow_ring(), name="weave.ranges")
             self.expose(address, skip_nat=False)
@@ -329,14 +356,22 @@ class WeaveNode(NodeNetwork):
             return
         self._env.log_event("connection closed", f"{address}: {reason}")
 
-    async def _serve_api(self) -> None:
+    @contextlib.asynccontextmanager
+    async def _serving_api(self) -> AsyncIterator[None]:
         config = self._machine.config
         # The node's own programs, and those of the host, which come from the gateway.
         clients = ("127.0.0.1", format_ip(config.ip), format_ip(config.gateway))
-        app = make_app(self, self._addresses, clients=clients)
+        app = make_app(self, self._addresses, clients=clients, gate=self._env.gate)
         runner = web.AppRunner(app, handler_cancellation=True, access_log=None)
         await runner.setup()
-        await StackSite(runner, self._machine.sockets, None, API_PORT).start()
+        assert runner.server is not None
+        server = await self._machine.sockets.create_server(runner.server, None, API_PORT)
+        try:
+            yield
+        finally:
+            server.close()
+            server.abort_clients()
+            self._addresses.cancel_requests()
 
     async def _wait_for_others(self, heard: asyncio.Event) -> None:
         """Wait for the peers' state before this node allocates addresses."""

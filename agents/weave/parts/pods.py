@@ -7,13 +7,15 @@ import hashlib
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.cni.errors import CniError
 from podwire.agents.weave.core.ipam.requests import AddressError
 from podwire.agents.weave.core.ipam.storage import Address
 from podwire.agents.weave.core.report import EXPOSE
+from podwire.agents.weave.http_api import PORT
 from podwire.agents.weave.parts.dataplane import BRIDGE
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.client.meta import pod_address_of
-from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
@@ -23,6 +25,7 @@ if TYPE_CHECKING:
     from podwire.agents.networkpolicy.keeper import PolicyKeeper
     from podwire.agents.weave.addresses import Addresses
     from podwire.agents.weave.parts.dataplane import Dataplane
+    from podwire.emulator.host.gate import Gate
     from podwire.emulator.net.stack.kernel import Kernel
 
 IFNAME: Final = "eth0"
@@ -76,13 +79,29 @@ class WeavePods:
         dataplane: Dataplane,
         addresses: Addresses,
         policies: PolicyKeeper,
+        gate: Gate,
     ) -> None:
+        """``gate`` is that of the router, which allocates the addresses."""
+        self._gate = gate
         self._kernel = kernel
         self._dataplane = dataplane
         self._addresses = addresses
         self._policies = policies
         self._pods: dict[str, PodAddress] = {}
         self._is_ready = False
+
+    def use(self, addresses: Addresses) -> None:
+        """Request addresses from a router that has restarted."""
+        self._addresses = addresses
+
+    async def reclaim(self) -> None:
+        """Claim the addresses of running pods that the router's store has lost."""
+        allocator = self._addresses.allocator
+        for container_id, (ip,) in [*self._pods.items()]:
+            if container_id in self._pods and container_id not in allocator.owned:
+                address = Address(parse_ip(ip), allocator.pool.length)
+                with contextlib.suppress(AddressError):
+                    await self._addresses.claim(container_id, address, later=True)
 
     def ready(self) -> str | None:
         """None as soon as the bridge has had an address."""
@@ -94,6 +113,12 @@ class WeavePods:
         known = self._pods.get(container_id)
         if known is not None:
             return known
+        if self._gate.is_dead:
+            raise CniError(
+                f'unable to allocate IP address: Post "http://127.0.0.1:{PORT}/ip/{container_id}": '
+                f"dial tcp 127.0.0.1:{PORT}: connect: connection refused"
+            )
+        await self._gate.before_sync()
         allocator = self._addresses.allocator
         preferred = pod_address_of(pod.obj)
         if preferred is not None and allocator.can_give(preferred):

@@ -19,8 +19,6 @@ from podwire.emulator.cluster.faults.targets import (
     split_names,
 )
 from podwire.emulator.net.faults import (
-    BIRD,
-    CRASH,
     DAEMONS,
     DNS,
     DNS_PODS,
@@ -125,10 +123,6 @@ def check_process_fault(name: str, kind: str, delay_s: float) -> None:
     if kind == POWEROFF and is_program(name):
         raise UsageError(
             f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for {name}"
-        )
-    if name.endswith(f"/{BIRD}") and kind != CRASH:
-        raise UsageError(
-            f"{kind} is not emulated for {BIRD}; use 'crash', or '{kind}' for the whole node"
         )
 
 

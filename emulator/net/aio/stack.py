@@ -140,6 +140,11 @@ class StackServer(asyncio.AbstractServer):
             self._listener = None
             self._check_closed()
 
+    def abort_clients(self) -> None:
+        """Reset the connections that were accepted."""
+        for transport in [*self._transports]:
+            transport.abort()
+
     async def start_serving(self) -> None:
         """A server listens from its creation on: nothing is left to do."""
 

@@ -3,38 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire import Cluster
 from podwire.emulator.base.errors import UsageError
-
-if TYPE_CHECKING:
-    from podwire import Cluster
+from tests.support.cluster.daemon_faults import fail_every_daemon, pod, reaches, sh, start
 
 pytestmark = pytest.mark.slow
-
-
-def pod(name: str, node: str) -> dict[str, Any]:
-    container = {"name": "main", "image": "busybox", "command": ["sleep", "9999"]}
-    spec = {"nodeName": node, "containers": [container]}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
-
-
-async def sh(cluster: Cluster, script: str, node: str = "node-1") -> str:
-    done = await cluster.exec(node, "sh", "-c", script)
-    return done.stdout + done.stderr
-
-
-async def start(cluster: Cluster, name: str = "web") -> str:
-    """Start a pod on node-1, and return its address."""
-    await cluster.apply(pod(name, "node-1"))
-    await cluster.wait(f"pod/{name}")
-    return (await cluster.get(f"pod/{name}"))["status"]["podIP"]
-
-
-async def reaches(cluster: Cluster, address: str) -> bool:
-    return (await cluster.exec("node-0", "ping", "-c1", "-W1", address)).exit_code == 0
 
 
 async def readiness(cluster: Cluster) -> str:
@@ -147,9 +123,6 @@ async def test_calico_forwards_without_its_daemons(podwire_cluster: Cluster) -> 
         await asyncio.sleep(40)
     await asyncio.sleep(1)
     assert await sh(cluster, rules) == before
-    with pytest.raises(UsageError, match="hang is not emulated for bird"):
-        async with cluster.hang("node-1/bird"):
-            pass
     # A node boots without the daemons that are down.
     async with cluster.crash("node-1/felix"), cluster.crash("node-1/kubelet"):
         async with cluster.crash("node-1"):
@@ -157,3 +130,84 @@ async def test_calico_forwards_without_its_daemons(podwire_cluster: Cluster) -> 
         assert await sh(cluster, "systemctl is-active felix bird") == "failed\nactive\n"
     await asyncio.sleep(30)
     assert await reaches(cluster, await start(cluster, "again"))
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False, network="calico")
+async def test_the_hold_timers_of_a_hung_birds_peers_expire(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    web = await start(cluster)
+    await asyncio.sleep(1)
+    sessions, routes = "birdcl show protocols all", await sh(cluster, "ip route")
+    async with cluster.hang("node-1/bird"):
+        assert await sh(cluster, "timeout 5 birdcl show status; echo $?") in ("124\n", "143\n")
+        await asyncio.sleep(100)
+        assert "Established" in await sh(cluster, sessions, "node-0")
+        assert await reaches(cluster, web)
+        await asyncio.sleep(140)
+        assert "Hold timer expired" in await sh(cluster, sessions, "node-0")
+        assert not await reaches(cluster, web)
+        assert await sh(cluster, "ip route") == routes
+    await asyncio.sleep(40)
+    assert await reaches(cluster, web)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False, network="weave")
+async def test_weave_restarts_with_its_addresses_and_rules(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    web = await start(cluster)
+    state = "iptables -S | sort; iptables -t nat -S | sort; ip -br addr show weave; weave ps"
+    before = await sh(cluster, state)
+    async with cluster.crash("node-1/weave"), cluster.crash("node-1/weave-npc"):
+        assert not await reaches(cluster, web)
+        assert "not responding" in await sh(cluster, "weave status")
+        await sh(cluster, "iptables -t nat -F WEAVE; iptables -F WEAVE-NPC; ip addr flush weave")
+        await sh(cluster, "rm /var/lib/weave/addresses.json")
+    await asyncio.sleep(20)
+    assert await sh(cluster, state) == before
+    assert await reaches(cluster, web)
+    assert "connected: " in await sh(cluster, "journalctl -u weave")
+    async with cluster.crash("node-1/weave"):
+        await cluster.apply(pod("late", "node-1"))
+        await asyncio.sleep(5)
+        assert not (await cluster.get("pod/late"))["status"].get("podIP")
+    await cluster.wait("pod/late")
+    deny = {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
+        "metadata": {"name": "deny"},
+        "spec": {"podSelector": {}},
+    }
+    async with cluster.hang("node-1/weave-npc"):
+        await cluster.apply(deny)
+        await asyncio.sleep(15)
+        assert await reaches(cluster, web)
+    await asyncio.sleep(1)
+    assert not await reaches(cluster, web)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False, network="gossip")
+async def test_gossip_restarts_with_its_routes_and_rules(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    web = await start(cluster)
+    state = "iptables -S | sort; iptables -t nat -S | sort; ip route"
+    before = await sh(cluster, state)
+    for fault in (cluster.crash, cluster.hang):
+        async with fault("node-1/gossip"):
+            await asyncio.sleep(30)
+            assert "failed" in await sh(cluster, "serf members -name node-1", "node-0")
+            assert not await reaches(cluster, web)
+        await asyncio.sleep(35)
+        assert await reaches(cluster, web)
+    await sh(cluster, "serf leave; ip link set tunl0 down; iptables -t nat -D POSTROUTING 2")
+    assert await sh(cluster, state) != before
+    await sh(cluster, "systemctl restart gossip")
+    await asyncio.sleep(5)
+    assert await sh(cluster, state) == before
+    assert await reaches(cluster, web)
+
+
+@pytest.mark.podwire(time="virtual")
+@pytest.mark.parametrize("network", ["flannel", "calico", "weave", "gossip"])
+async def test_every_daemon_recovers_from_every_fault(network: str) -> None:
+    async with Cluster(time="virtual", nodes=2, dns=False, network=network) as cluster:
+        await fail_every_daemon(cluster, network, fault_s=3)
