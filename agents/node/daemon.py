@@ -52,7 +52,7 @@ class Node:
         """Start everything, and run until cancelled; see ``run_node``."""
         config, uplink = self.config, self.uplink
         try:
-            self.services.faults.load()
+            self.services.faults.boot()
             await uplink.start()
             prepare_disk(config)
             config.control_socket.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

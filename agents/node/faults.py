@@ -18,6 +18,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.net.addr import format_ip, is_loopback, parse_ip
 from podwire.emulator.net.faults import (
     MACHINE,
+    STOP,
     Incident,
     ProcessFault,
     Target,
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import FaultMessage, PodReport
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
+    from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.stack.kernel import Kernel
 
 
@@ -58,9 +60,25 @@ class NodeFaults:
         self._joined: dict[str, dict[str, Any]] = {}
         self._topology = config.topology
         self._announcing: asyncio.Task[None] | None = None
+        self._has_started_units = False
+
+    def boot(self) -> None:
+        """Before the node's first packet: start the stopped units, and apply the other faults."""
+        store, name = self._config.fault_store, self._config.name
+
+        def is_own_stop(fault: Fault) -> bool:
+            return isinstance(fault, ProcessFault) and (fault.kind, fault.machine) == (STOP, name)
+
+        try:
+            if store is not None and any(map(is_own_stop, store.read()[1])):
+                store.change(lambda old: tuple(each for each in old if not is_own_stop(each)))
+                self._has_started_units = True
+        except PodwireError as error:
+            self._env.log.error("cannot start the stopped units: %s", error)
+        self.load()
 
     def load(self) -> None:
-        """Apply the stored faults; the node calls this before its first packet."""
+        """Apply the stored faults."""
         store = self._config.fault_store
         try:
             self._receive({} if store is None else faults_message(*store.read()))
@@ -70,6 +88,12 @@ class NodeFaults:
     async def join(self) -> None:
         """Catch up with changes that came before the control socket was open."""
         self.load()
+        if self._has_started_units and (store := self._config.fault_store) is not None:
+            self._has_started_units = False
+            try:
+                await distribute(store)
+            except PodwireError as error:
+                self._env.log.error("cannot report the started units: %s", error)
         if self._report.machine or self._state.faults:
             self._set_members(self._report.members)
             await self._announce()

@@ -7,7 +7,7 @@ import contextlib
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.node.units.unit import Unit
-from podwire.emulator.net.faults import CRASH, HANG, ProcessFault
+from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
@@ -41,7 +41,7 @@ class ProgramFaults:
             for fault in active
             if isinstance(fault, ProcessFault) and fault.machine == self._node and fault.program
         ]
-        own.sort(key=lambda fault: (fault.kind == CRASH, fault.kind == HANG))
+        own.sort(key=lambda fault: (fault.kind in (CRASH, STOP), fault.kind == HANG))
         faults = {fault.program: fault for fault in own}
         for name in self._units | faults:
             self.unit(name).set_fault(faults.get(name))

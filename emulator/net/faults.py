@@ -27,6 +27,8 @@ CRASH: Final = "crash"
 POWEROFF: Final = "poweroff"
 HANG: Final = "hang"
 SLOW: Final = "slow"
+# ``systemctl stop``: like a crash of a daemon, but it ends when the node reboots.
+STOP: Final = "stop"
 _STATES: Final = {CRASH: "has crashed", POWEROFF: "is powered off", HANG: "hangs"}
 
 # Programs that can fail while their machine keeps running.
@@ -180,7 +182,7 @@ class LinkFault:
 class ProcessFault:
     """A machine or program that has crashed, is powered off, hangs, or is slow by ``delay_s``.
 
-    ``kind`` is ``crash``, ``poweroff``, ``hang`` or ``slow``.
+    ``kind`` is ``crash``, ``poweroff``, ``hang`` or ``slow``, or ``stop`` after ``systemctl stop``.
     With ``program`` only that program fails: a daemon on ``machine``, or cluster DNS, which has
     no machine.
     """
@@ -216,6 +218,8 @@ class ProcessFault:
         delay = f"with a {_ms(self.delay_s)} delay"
         if self.program == DNS:
             return f"cluster DNS {f'responds {delay}' if self.delay_s else 'is not responding'}"
+        if self.kind == STOP:
+            return f"{self.place} is stopped"
         if self.program not in ("", KUBE_PROXY) and self.kind == HANG:
             return f"{self.place} hangs"
         if self.program:

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
-import asyncio
-import datetime
+import fnmatch
 import functools
 from typing import TYPE_CHECKING, Final
 
-from podwire.agents.node.units.journal import Entry
-from podwire.emulator.net.faults import CRASH, HANG, ProcessFault
+from podwire.agents.node.units.journalctl import (
+    TAIL_LINES,
+    find_unit,
+    format_entries,
+    journalctl,
+    last,
+    utc,
+)
+from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
 from podwire.emulator.userland.shell.context import Command
 from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping
+    from collections.abc import Awaitable, Callable, Mapping
 
     from podwire.agents.node.units.unit import Unit
     from podwire.emulator.userland.shell.context import ShellContext
@@ -23,28 +29,23 @@ if TYPE_CHECKING:
     ChangeFaults = Callable[[str, tuple[str, ...], ProcessFault | None], Awaitable[None]]
 
 SYSTEMCTL: Final = Syntax(
-    "q|quiet l|full n|lines= no-pager",
-    missing="a|all t|type state failed p|property P value now f|force o|output H|host M|machine "
-    "s|signal user system no-block no-legend plain wait runtime r|recursive h",
+    "q|quiet l|full n|lines= a|all type|t= state= failed now no-legend plain no-pager",
+    missing="p|property P value f|force o|output H|host M|machine s|signal user system no-block "
+    "wait runtime r|recursive h",
 )
-JOURNALCTL: Final = Syntax(
-    "u|unit= n|lines= f|follow k|dmesg r|reverse o|output= q|quiet l|full e|pager-end x|catalog "
-    "utc no-pager",
-    missing="S|since U|until b|boot p|priority g|grep t|identifier a|all m|merge c|cursor "
-    "D|directory F|field M|machine N|fields list-boots disk-usage vacuum-size vacuum-time rotate "
-    "flush user system no-tail no-hostname h",
+_VERBS: Final = (
+    *("status", "is-active", "is-failed", "is-enabled", "list-units"),
+    *("start", "stop", "restart", "enable", "daemon-reload"),
 )
-_VERBS: Final = ("status", "is-active", "start", "stop", "restart")
-_SUBSTATES: Final = {"active": "running", "inactive": "dead", "failed": "Result: signal"}
+# Options that only one verb implements.
+_ONLY_FOR: Final = {**dict.fromkeys(("type", "state", "failed"), "list-units"), "now": "enable"}
+_COLUMNS: Final = ("UNIT", "LOAD", "ACTIVE", "SUB", "DESCRIPTION")
+_SUBSTATES: Final = {"active": "running", "inactive": "dead", "failed": "failed"}
 _MARKS: Final = {"active": "●", "inactive": "○", "failed": "\N{MULTIPLICATION SIGN}"}
 # Exit codes of init scripts (LSB), which systemctl uses.
 NOT_RUNNING: Final = 3
 UNKNOWN_STATUS: Final = 4
 NOT_INSTALLED: Final = 5
-# The default of -n for ``systemctl status`` and ``journalctl -f``.
-TAIL_LINES: Final = 10
-# The lines that ``journalctl -e`` shows.
-END_LINES: Final = 1000
 
 
 def unit_commands(units: Mapping[str, Unit], change: ChangeFaults) -> dict[str, Command]:
@@ -52,23 +53,15 @@ def unit_commands(units: Mapping[str, Unit], change: ChangeFaults) -> dict[str, 
     return {
         "systemctl": Command(
             functools.partial(_systemctl, units, change),
-            usage=f"systemctl [-q] [-n LINES] {'|'.join(_VERBS)} UNIT...",
+            usage=f"systemctl [-q] [-n LINES] {'|'.join(_VERBS)} [UNIT]...",
             interruptible=True,
         ),
         "journalctl": Command(
-            functools.partial(_journalctl, units),
-            usage="journalctl [-u UNIT]... [-k] [-n LINES] [-f] [-r] [-o short|cat]",
+            functools.partial(journalctl, units),
+            usage="journalctl [-u UNIT]... [-k] [-n LINES] [-f] [-r] [-S|-U TIME] [-o FORMAT]",
             interruptible=True,
         ),
     }
-
-
-def _find(units: Mapping[str, Unit], word: str, status: int) -> Unit:
-    name = word.removesuffix(".service")
-    if name not in units:
-        known = ", ".join(units) or "none"
-        raise OptionError(f"Unit {name}.service could not be found (available: {known})", status)
-    return units[name]
 
 
 async def _systemctl(
@@ -78,35 +71,83 @@ async def _systemctl(
     verb, *names = args.operands or ["list-units"]
     if verb not in _VERBS:
         raise OptionError(f"'{verb}' is not emulated (available: {', '.join(_VERBS)})")
+    for option, only in _ONLY_FOR.items():
+        if option in args and verb != only:
+            raise not_emulated(f"--{option} with '{verb}'")
+    lines = args.number("n", TAIL_LINES)
+    if verb == "list-units":
+        ctx.out(_list(units, names, args))
+        return 0
+    if verb == "daemon-reload":  # the units have no files that could have changed
+        if names:
+            raise OptionError("Too many arguments.")
+        return 0
     if not names:
         raise OptionError(f"{verb} needs a unit (available: {', '.join(units) or 'none'})")
-    lines = args.number("n", TAIL_LINES)
-    is_query = verb in ("status", "is-active")
-    named = [_find(units, name, UNKNOWN_STATUS if is_query else NOT_INSTALLED) for name in names]
-    active = [unit.state == "active" for unit in named]
+    is_query = verb == "status" or verb.startswith("is-")
+    named = [
+        unit
+        for name in names
+        for unit in _matching(units, name)
+        or [find_unit(units, name, UNKNOWN_STATUS if is_query else NOT_INSTALLED)]
+    ]
     if verb == "status":
         ctx.out("\n".join(_status(ctx, unit, lines) for unit in named))
-        return 0 if all(active) else NOT_RUNNING
-    if verb == "is-active":
+        return 0 if all(unit.state == "active" for unit in named) else NOT_RUNNING
+    if is_query:
+        states = ["enabled" if verb == "is-enabled" else unit.state for unit in named]
         if "q" not in args:
-            ctx.out("".join(f"{unit.state}\n" for unit in named))
-        return 0 if any(active) else NOT_RUNNING
-    for unit in named:
+            ctx.out("".join(f"{state}\n" for state in states))
+        return (
+            0 if verb.removeprefix("is-") in states else 1 if verb == "is-failed" else NOT_RUNNING
+        )
+    # Every unit is enabled: it starts at boot.
+    for unit in named if verb != "enable" or "now" in args else ():
         await _control(unit, verb, change)
     return 0
+
+
+def _matching(units: Mapping[str, Unit], pattern: str) -> list[Unit]:
+    return [
+        unit
+        for name, unit in units.items()
+        if name == pattern or fnmatch.fnmatchcase(f"{name}.service", pattern)
+    ]
+
+
+def _list(units: Mapping[str, Unit], patterns: list[str], args: Arguments) -> str:
+    """Return the table of ``list-units``, which omits inactive units by default."""
+    for kind in args.values("type"):
+        if kind != "service":
+            raise not_emulated(f"the unit type '{kind}'")
+    wanted = {state for text in args.values("state") for state in text.split(",")}
+    wanted |= {"failed"} & args.flags
+    if unknown := wanted - {"loaded", *_SUBSTATES, *_SUBSTATES.values()}:
+        raise not_emulated(f"the state '{min(unknown)}'")
+    wanted = wanted or ({"loaded"} if "a" in args else {"active", "failed"})
+    named = {unit.name for pattern in patterns or ["*"] for unit in _matching(units, pattern)}
+    rows = [
+        (f"{name}.service", "loaded", units[name].state, _SUBSTATES[units[name].state], name)
+        for name in sorted(named)
+    ]
+    rows = [row for row in rows if not wanted.isdisjoint(row[1:4])]
+    has_legend = args.flags.isdisjoint(("no-legend", "q"))
+    table = [_COLUMNS, *rows] if has_legend else rows
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    text = ""
+    for row in table:
+        mark = "" if "plain" in args else "● " if row[2] == "failed" else "  "
+        text += (mark + " ".join(map(str.ljust, row, widths))).rstrip() + "\n"
+    return f"{text}\n{len(rows)} loaded units listed.\n" if has_legend else text
 
 
 async def _control(unit: Unit, verb: str, change: ChangeFaults) -> None:
     """A stopped unit is a fault of the cluster, so ``podwire status`` and ``heal`` know it."""
     if unit.state != "active":
         if verb != "stop":
-            await change(unit.name, (CRASH, HANG), None)
+            await change(unit.name, (CRASH, STOP, HANG), None)
     elif verb == "stop":
-        unit.is_stopped = True
-        try:
-            await change(unit.name, (HANG,), ProcessFault(CRASH, program=unit.name))
-        finally:
-            unit.is_stopped = unit.is_stopped and unit.gate.is_dead
+        await change(unit.name, (HANG,), ProcessFault(STOP, program=unit.name))
     elif verb == "restart":
         unit.restart()
         if not unit.gate.is_open:
@@ -117,79 +158,11 @@ def _status(ctx: ShellContext, unit: Unit, lines: int) -> str:
     state, age_s = unit.state, int(ctx.clock.time() - unit.since)
     parts = ((age_s // 3600, "h"), (age_s // 60 % 60, "min"), (age_s % 60, "s"))
     age = " ".join([f"{count}{name}" for count, name in parts if count][:2]) or "0s"
-    since = f"{_utc(unit.since):%a %Y-%m-%d %H:%M:%S} UTC; {age} ago"
-    log = _text(ctx, _last(unit.journal.entries(), lines))
+    since = f"{utc(unit.since):%a %Y-%m-%d %H:%M:%S} UTC; {age} ago"
+    detail = "Result: signal" if state == "failed" else _SUBSTATES[state]
+    log = format_entries(ctx, last(unit.journal.entries(), lines))
     return (
         f"{_MARKS[state]} {unit.name}.service\n"
         "     Loaded: loaded\n"
-        f"     Active: {state} ({_SUBSTATES[state]}) since {since}\n"
+        f"     Active: {state} ({detail}) since {since}\n"
     ) + (f"\n{log}" if log else "")
-
-
-async def _journalctl(units: Mapping[str, Unit], ctx: ShellContext, argv: list[str]) -> int:
-    args = JOURNALCTL.parse(argv)
-    lines = _check(args)
-    named = dict.fromkeys(_find(units, name, 1) for name in args.values("u"))
-    journals = [unit.journal for unit in named or (() if "k" in args else units.values())]
-    kernel, seen = ctx.kernel.log, [0] * (len(journals) + 1)
-    booted_at = ctx.clock.time() - (ctx.kernel.clock() - kernel.booted_at)
-
-    def unread() -> list[Entry]:
-        found = [
-            entry for at, journal in enumerate(journals) for entry in journal.entries(seen[at])
-        ]
-        records = [] if named else kernel.records(seen[-1])
-        found += [Entry(booted_at + each.uptime_s, "kernel", each.text) for each in records]
-        seen[:] = [*(journal.written for journal in journals), kernel.written]
-        return sorted(found, key=lambda entry: entry.time)
-
-    is_bare = args.value("o") == "cat"
-    entries = unread() if lines is None else _last(unread(), lines)
-    ctx.out(_text(ctx, reversed(entries) if "r" in args else entries, is_bare=is_bare))
-    if "f" not in args:
-        if not entries and not is_bare and "q" not in args:
-            ctx.out("-- No entries --\n")
-        return 0
-    written = asyncio.Event()
-    watched = [kernel.watchers, *(journal.watchers for journal in journals)]
-    for watchers in watched:
-        watchers.append(written.set)
-    try:
-        while True:
-            await ctx.stdout.drain()
-            await written.wait()
-            written.clear()
-            ctx.out(_text(ctx, unread(), is_bare=is_bare))
-    finally:
-        for watchers in watched:
-            watchers.remove(written.set)
-
-
-def _check(args: Arguments) -> int | None:
-    """Validate journalctl's arguments, and return the number of lines to show; None is all."""
-    if args.operands:
-        raise not_emulated(f"the match '{args.operands[0]}'")
-    for output in args.values("o"):
-        if output not in ("short", "cat"):
-            raise not_emulated(f"the output format '{output}'")
-    for pair in ("ku", "fr"):
-        if {*pair} <= args.flags:
-            raise OptionError(f"-{pair[0]} and -{pair[1]} cannot be combined")
-    if "n" in args:
-        return None if args.value("n") == "all" else args.number("n", 0)
-    return END_LINES if "e" in args else TAIL_LINES if "f" in args else None
-
-
-def _last(entries: list[Entry], count: int) -> list[Entry]:
-    return entries[max(0, len(entries) - count) :]
-
-
-def _utc(time: float) -> datetime.datetime:
-    return datetime.datetime.fromtimestamp(time, datetime.UTC)
-
-
-def _text(ctx: ShellContext, entries: Iterable[Entry], *, is_bare: bool = False) -> str:
-    return "".join(
-        f"{text}\n" if is_bare else f"{_utc(time):%b %d %H:%M:%S} {ctx.hostname} {source}: {text}\n"
-        for time, source, text in entries
-    )

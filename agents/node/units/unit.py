@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from podwire.agents.node.units.journal import CopyingLog, Journal
 from podwire.emulator.host.gate import Gate
-from podwire.emulator.net.faults import CRASH, SLOW
+from podwire.emulator.net.faults import CRASH, SLOW, STOP
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.faults import ProcessFault
+
+SYSTEMD: Final = "systemd[1]"
 
 
 class Unit:
@@ -34,6 +36,7 @@ class Unit:
         # Called when it starts again.
         self.on_restart: Callable[[], None] = lambda: None
         self._now = now
+        self.journal.write(SYSTEMD, f"Started {name}.service.")
 
     @property
     def state(self) -> str:
@@ -55,13 +58,14 @@ class Unit:
         if fault == self.fault:
             return
         self.fault, was_dead = fault, self.gate.is_dead
-        is_dead = fault is not None and fault.kind == CRASH
+        is_dead = fault is not None and fault.kind in (CRASH, STOP)
         self.gate.set(
             is_open=fault is None or fault.kind == SLOW,
             is_dead=is_dead,
             delay_s=0 if fault is None else fault.delay_s,
         )
         if is_dead and not was_dead:
+            self.is_stopped |= fault is not None and fault.kind == STOP
             self._end(is_clean=self.is_stopped)
         elif was_dead and not is_dead:
             self._start()
@@ -75,14 +79,14 @@ class Unit:
 
     def _end(self, *, is_clean: bool) -> None:
         killed = f"{self.name}.service: Main process exited, code=killed, status=9/KILL"
-        self.journal.write("systemd[1]", f"Stopped {self.name}.service." if is_clean else killed)
+        self.journal.write(SYSTEMD, f"Stopped {self.name}.service." if is_clean else killed)
         self.since = self._now()
         self.gate.discard_held()
         self.killed.set()
         self.killed = asyncio.Event()
 
     def _start(self) -> None:
-        self.journal.write("systemd[1]", f"Started {self.name}.service.")
+        self.journal.write(SYSTEMD, f"Started {self.name}.service.")
         self.since, self.is_stopped = self._now(), False
         self.on_restart()
 

@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         nargs="+",
         help="nodes, clients, 'controlplane' or 'etcd'; except for poweroff, also the programs "
         "'dns', 'kube-proxy' and 'NODE/DAEMON', where DAEMON is kube-proxy, kubelet, flanneld, "
-        "felix or (only for crash) bird",
+        "felix, bird, weave, weave-npc or gossip",
     )
 
 

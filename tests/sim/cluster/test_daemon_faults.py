@@ -78,7 +78,7 @@ async def test_systemctl_agrees_with_the_faults(podwire_cluster: Cluster) -> Non
     assert "Active: inactive (dead) since" in shown
     assert shown.endswith("systemd[1]: Stopped kube-proxy.service.\n3\n")
     assert await following == "Stopped kube-proxy.service.\n"
-    assert "node-1/kube-proxy is down" in str(await cluster.trace("node-1", "node-0:81"))
+    assert "node-1/kube-proxy is stopped" in str(await cluster.trace("node-1", "node-0:81"))
     assert await sh(cluster, "systemctl start kube-proxy; systemctl is-active kube-proxy") == (
         "active\n"
     )
@@ -90,6 +90,35 @@ async def test_systemctl_agrees_with_the_faults(podwire_cluster: Cluster) -> Non
     assert "could not be found" in await sh(cluster, "systemctl stop bird")
     await sh(cluster, "iptables -A OUTPUT -p icmp -j LOG --log-prefix seen; ping -c1 127.0.0.1")
     assert "node-1 kernel: seen" in await sh(cluster, "journalctl -k -n 1")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_a_reboot_starts_stopped_units_but_not_crashed_ones(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    listing = "systemctl --plain --no-legend"
+    async with cluster.crash("node-1/kube-proxy"):
+        await sh(cluster, "systemctl daemon-reload && systemctl stop kubelet")
+        assert (await sh(cluster, f"{listing} list-units -a -t service 'kube*'")).splitlines() == [
+            "kube-proxy.service loaded failed   failed kube-proxy",
+            "kubelet.service    loaded inactive dead   kubelet",
+        ]
+        assert "kubelet" not in await sh(cluster, "systemctl")
+        async with cluster.crash("node-1"):
+            pass
+        assert await sh(cluster, "systemctl is-failed kubelet kube-proxy") == "active\nfailed\n"
+        assert await sh(cluster, f"{listing} --failed | cut -d' ' -f1") == "kube-proxy.service\n"
+        assert "is stopped" not in str(await cluster.trace("node-1", "node-0:81"))
+        await sh(cluster, "systemctl enable --now kube-proxy")
+        assert (await sh(cluster, "systemctl --failed")).endswith("\n0 loaded units listed.\n")
+    await asyncio.sleep(600)
+    await sh(cluster, "systemctl restart kubelet")
+    log = "journalctl -xeu kubelet -t systemd -o cat --no-pager"
+    restarted = "Stopped kubelet.service.\nStarted kubelet.service.\n"
+    for since in ("'5 minutes ago'", "-1min30s", """"$(date -u '+%F %H:%M')" """):
+        assert await sh(cluster, f"{log} -b --since {since}") == restarted
+    assert await sh(cluster, f"{log} -b 0 --until -5m") == "Started kubelet.service.\n"
+    assert "Failed to parse timestamp" in await sh(cluster, f"{log} --since '5 eons ago'")
+    assert "only the current one" in await sh(cluster, f"{log} -b -1")
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False, network="calico")
