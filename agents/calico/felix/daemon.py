@@ -108,6 +108,8 @@ class _Felix:
         self._mirror.subscribe(PREFIXES, self._resources_changed)
 
     async def run(self) -> None:
+        # As upstream, only at the start.
+        self._ns.sysctl["net.ipv4.ip_forward"] = 1
         try:
             async with asyncio.TaskGroup() as group:
                 if self._runs_mirror:
