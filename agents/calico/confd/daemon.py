@@ -57,12 +57,13 @@ NAMESPACE: Final = "kube-system"
 # Files are written when nothing has changed for QUIET_S, but after MAX_UNWRITTEN_S at the latest.
 QUIET_S: Final = 0.3
 MAX_UNWRITTEN_S: Final = 5.0
-# How long to wait for the first list of Secrets before configuring sessions without passwords.
+# How long to wait for the first list of Secrets before disabling the sessions that need one.
 SECRETS_WAIT_S: Final = 2.0
-# Between attempts after an error, such as a missing Secret or a full disk.
+# Between attempts after an error, such as a full disk.
 RETRY_S: Final = 2.0
 # See ``Pace``; short, because BGP sessions wait for the configuration.
 MAX_YIELD_S: Final = 0.2
+_NO_PASSWORD: Final = "the BGP sessions that refer to it have no password"
 _KINDS: Final = ("Node", "BGPConfiguration", "BGPPeer", "BGPFilter", "IPPool")
 
 
@@ -362,19 +363,24 @@ class _Confd:
             problems.append(f"Secrets in {NAMESPACE} cannot be read yet")
             self._retry = True
             return
-        found: dict[Secret, str] = {}
+        # As upstream, a session whose password is missing has none.
+        found = dict.fromkeys(wanted, "")
         for secret in wanted:
             obj = secrets.lister.get(NAMESPACE, secret.name)
             if obj is None:
-                problems.append(f"password of a BGP peer: no Secret {NAMESPACE}/{secret.name}")
+                problems.append(f"no Secret {NAMESPACE}/{secret.name}; {_NO_PASSWORD}")
                 continue
             try:
                 data = (obj.get("data") or {})[secret.key]
                 found[secret] = base64.b64decode(data, validate=True).decode()
             except KeyError:
-                problems.append(f"Secret {NAMESPACE}/{secret.name} has no key {secret.key}")
+                problems.append(
+                    f"Secret {NAMESPACE}/{secret.name} has no key {secret.key}; {_NO_PASSWORD}"
+                )
             except (binascii.Error, UnicodeDecodeError):
-                problems.append(f"Secret {NAMESPACE}/{secret.name}: {secret.key} is not text")
+                problems.append(
+                    f"Secret {NAMESPACE}/{secret.name}: {secret.key} is not text; {_NO_PASSWORD}"
+                )
         self._passwords = found
 
     def _write(self, mesh: Mesh) -> None:

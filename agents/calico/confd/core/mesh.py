@@ -45,7 +45,7 @@ class Mesh:
             and len(full.bgp) == len(plan.peers)
             and not any(session.disabled for session in full.bgp)
         )
-        # The files leave out what BIRD would reject, and sessions whose password is missing.
+        # The files leave out what BIRD would reject, and sessions whose password is not read yet.
         spoken = {session.name for session in full.bgp if not session.disabled}
         peers = [peer for peer in plan.peers if peer.name in spoken]
         self._peers = [peer for peer in peers if peer.kind == MESH]

@@ -284,7 +284,7 @@ def session_text(plan: BgpPlan, peer: Peer, passwords: Mapping[Secret, str]) -> 
         lines.append(f"graceful restart time {peer.restart_s};")
     if peer.keepalive_s is not None:
         lines.append(f"keepalive time {peer.keepalive_s};")
-    if peer.password is not None and peer.password in passwords:
+    if peer.password is not None and passwords.get(peer.password):
         quoted = passwords[peer.password].replace('"', "")
         lines.append(f'password "{quoted}";')
     text = "".join(f"  {line}\n" for line in lines)

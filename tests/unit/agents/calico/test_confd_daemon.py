@@ -203,8 +203,7 @@ async def test_a_password_changes_and_is_forgotten_only_with_its_secret(tmp_path
     async with confd(tmp_path) as running:
         running.set_password("first")
         running.put("BGPPeer", "tor", peer)
-        await until(lambda: bool(running.sessions()), "the session is made")
-        assert running.sessions() == {"Global_10_9_0_1": "first"}
+        await until(lambda: running.sessions() == {"Global_10_9_0_1": "first"}, "it is used")
         running.set_password("second")
         await until(
             lambda: running.sessions().get("Global_10_9_0_1") == "second", "the new one is taken"
@@ -217,7 +216,7 @@ async def test_a_password_changes_and_is_forgotten_only_with_its_secret(tmp_path
 
 
 @pytest.mark.slow
-async def test_a_session_waits_for_its_secret(tmp_path: Path) -> None:
+async def test_a_session_has_no_password_while_its_secret_is_missing(tmp_path: Path) -> None:
     peer = {
         "peerIP": "10.9.0.1",
         "asNumber": 65001,
@@ -226,11 +225,11 @@ async def test_a_session_waits_for_its_secret(tmp_path: Path) -> None:
     async with confd(tmp_path) as running:
         running.put("BGPPeer", "tor", peer)
         await until(lambda: bool(running.configs[-1].bgp), "the session is known")
-        assert running.sessions() == {}
-        await until(lambda: "Peers of every node" in running.text("bird.cfg"), "there is a file")
-        assert "Global_10_9_0_1" not in running.text("bird.cfg")
+        await until(lambda: running.sessions() == {"Global_10_9_0_1": ""}, "it is enabled")
+        await until(lambda: "Global_10_9_0_1" in running.text("bird.cfg"), "the file has it")
+        assert "password" not in running.text("bird.cfg")
         running.set_password("first")
-        await until(lambda: bool(running.sessions()), "the session is made")
+        await until(lambda: running.sessions() == {"Global_10_9_0_1": "first"}, "it is used")
         await until(lambda: 'password "first";' in running.text("bird.cfg"), "the file has it")
         running.api.remove(SECRETS, NAMESPACE, "s")
-        await until(lambda: not running.sessions(), "the password is forgotten")
+        await until(lambda: running.sessions() == {"Global_10_9_0_1": ""}, "it is forgotten")
