@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.resources.kinds import Resource
     from podwire.agents.calico.resources.known_fields import Path
 
-# Warnings about the fields of one resource; a FelixConfiguration may have any number of fields.
+# Warnings about the fields of one resource.
 MAX_WARNINGS: Final = 200
 _MAX_NAME: Final = 100
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from podwire.agents.calico.resources.felix_fields import BOOLEANS, INTEGERS, OTHERS
 from podwire.agents.calico.resources.kinds import METADATA
 
 if TYPE_CHECKING:
@@ -52,9 +53,9 @@ _FILTER_RULE: Final[Shape] = {
     "communities": _leaves("values"),
     "operations": None,
 }
-# FelixConfiguration and KubeControllersConfiguration are left out: they have hundreds of fields,
-# most of which have no effect here, so any field is accepted; see ``effective_fields``.
+# KubeControllersConfiguration is left out: every field of it warns; see ``effective_fields``.
 SPECS: Final[Mapping[str, Shape]] = {
+    "FelixConfiguration": _leaves(BOOLEANS + INTEGERS + OTHERS),
     "IPPool": {
         **_leaves("cidr ipipMode vxlanMode natOutgoing disabled disableBGPExport blockSize"),
         **_leaves("nodeSelector namespaceSelector allowedUses assignmentMode nat-outgoing"),

@@ -12,6 +12,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.calico.resources.errors import ErroredField, ValidationError
+from podwire.agents.calico.resources.felix_fields import BOOLEANS, INTEGERS
 from podwire.agents.calico.resources.kinds import Resource, endpoint_name, key_of_resource
 from podwire.agents.calico.resources.net import read_cidr
 from podwire.agents.calico.resources.validation.bgp import (
@@ -241,16 +242,18 @@ def _check_felix_configuration(resource: Resource, fields: Fields) -> None:
     )
     if not _LOG_PREFIX.fullmatch(str(spec.get("logPrefix") or "")):
         fields.tag("LogPrefix", "iptablesLogPrefix", spec["logPrefix"])
-    for name in ("ipipEnabled", "vxlanEnabled", "ipv6Support"):
-        fields.boolean(f"{name[0].upper()}{name[1:]}", spec.get(name))
-    for name, least, most in (
+    for name in BOOLEANS.split():
+        fields.boolean(f"spec.{name}", spec.get(name))
+    ranges = {
         # 0: felix chooses; else the range that the kernel accepts.
-        ("ipipMTU", _MIN_MTU, _U16),
-        ("vxlanMTU", _MIN_MTU, _U16),
-        ("vxlanPort", 0, _U16),
-        ("vxlanVNI", 0, 2**24 - 1),
-    ):
-        fields.integer(f"{name[0].upper()}{name[1:]}", spec.get(name) or None, least, most)
+        "ipipMTU": (_MIN_MTU, _U16),
+        "vxlanMTU": (_MIN_MTU, _U16),
+        "vxlanPort": (0, _U16),
+        "vxlanVNI": (0, 2**24 - 1),
+    }
+    for name in INTEGERS.split():
+        least, most = ranges.get(name, (-(2**31), 2**32 - 1))
+        fields.integer(f"spec.{name}", spec.get(name) or None, least, most)
 
 
 _DEFAULTS: Final[dict[str, Callable[[Resource], None]]] = {

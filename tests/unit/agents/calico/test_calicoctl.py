@@ -439,7 +439,7 @@ async def test_a_misspelt_field_is_refused_and_nothing_of_the_file_is_written() 
 async def test_what_calico_s_own_programs_write_has_only_known_fields() -> None:
     for kind, spec in (
         ("Node", {"bgp": {"ipv4Address": "10.0.0.1/24"}, "orchRefs": [{"nodeName": "a"}]}),
-        ("FelixConfiguration", {"anythingAtAll": 1}),
+        ("FelixConfiguration", {"bpfLogLevel": "Off"}),
         ("BGPPeer", {"peerIP": "10.0.0.1", "password": {"secretKeyRef": {"name": "s"}}}),
     ):
         assert unknown_fields(new_resource(kind, "x", spec)) == []

@@ -22,7 +22,7 @@ from podwire.agents.calico.resources.kinds import new_resource
             {"bpfEnabled": True, "natPortRange": "1:2"},
             "bpfEnabled natPortRange",
         ),
-        ("FelixConfiguration", {"fromNextRelease": False}, "fromNextRelease"),
+        ("FelixConfiguration", {"xdpEnabled": True}, "xdpEnabled"),
         ("FelixConfiguration", {"bpfEnabled": False, "logSeverityScreen": "Info", "a": None}, ""),
         ("BGPConfiguration", {"bindMode": "NodeIP", "asNumber": 65000}, "bindMode"),
         ("BGPFilter", {"exportV6": [{"action": "Accept"}]}, "exportV6"),
