@@ -78,6 +78,7 @@ class NodeCni:
         self._behavior = behavior
         self._bridge = BridgePlugin(kernel, behavior=behavior, rng=rng)
         self._delegated: _Delegated | None = None
+        self._had_subnet_file = False
         path, text = conf or default_conf(legacy=behavior.has_legacy_config)
         file = self._path(path)
         self._conf_dir = str(file.parent)
@@ -86,14 +87,17 @@ class NodeCni:
             _write(replace_file, str(file), text.encode())
 
     def ready(self) -> str | None:
-        """None when pods can be added, else the message of the container runtime."""
+        """None when pods can be added, else the message of the container runtime.
+
+        A booting node waits for subnet.env.  If the file disappears later, only ``add`` fails.
+        """
         conf = self._conf()
         if conf is None:
             return NOT_INITIALIZED
-        waiting = conf.plugins[0]["type"] == "flannel" and not os.path.exists(
-            self._root_text + SUBNET_FILE
-        )
-        return NOT_INITIALIZED if waiting else None
+        if conf.plugins[0]["type"] != "flannel" or self._had_subnet_file:
+            return None
+        self._had_subnet_file = os.path.exists(self._root_text + SUBNET_FILE)
+        return None if self._had_subnet_file else NOT_INITIALIZED
 
     def add(
         self, container_id: str, netns: str, *, ifname: str = "eth0", preferred: int | None = None

@@ -79,7 +79,7 @@ class FlannelNetwork(NodeNetwork):
                 self._subnets = () if subnet is None else (str(subnet),)
                 self._written_at = written_at
         except OSError:
-            return ()
+            pass  # the lease outlives the file
         return self._subnets
 
     async def run(self, daemon_env: DaemonEnv) -> None:
