@@ -7,6 +7,7 @@ except one of their node.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -57,9 +58,15 @@ class Simulated(Machines):
                 'podwire.run(main, time="virtual", seed=…), or in tests '
                 '@pytest.mark.podwire(time="virtual", seed=…)'
             )
+        world = World.of(loop)
+        with contextlib.suppress(KeyError):
+            world.fabric.find("etcd")
+            raise UsageError(
+                'a simulated event loop can run only one cluster with time="virtual", even after '
+                "that one has stopped: use a separate podwire.run() or test for each cluster"
+            )
         remove_leftovers()
         self._folder = create_directory()
-        world = World.of(loop)
         try:
             self._cluster = await VirtualCluster.start(world, self._spec, self._folder)
         except BaseException:
