@@ -24,17 +24,29 @@ DNS_PORT = 53
 
 
 async def look_up(
-    network: StackNetwork, name: str, resolv_conf: str, libc: str, rng: random.Random
+    network: StackNetwork,
+    name: str,
+    resolv_conf: str,
+    libc: str,
+    rng: random.Random,
+    *,
+    ipv4_only: bool = False,
 ) -> list[str]:
     """The IPv4 addresses of a name; raises socket.gaierror."""
-    return (await find(network, name, resolv_conf, libc, rng)).addresses
+    return (await find(network, name, resolv_conf, libc, rng, ipv4_only=ipv4_only)).addresses
 
 
 async def find(
-    network: StackNetwork, name: str, resolv_conf: str, libc: str, rng: random.Random
+    network: StackNetwork,
+    name: str,
+    resolv_conf: str,
+    libc: str,
+    rng: random.Random,
+    *,
+    ipv4_only: bool = False,
 ) -> Found:
     """The complete name and its addresses; raises socket.gaierror."""
-    resolution = addresses(name, parse_resolv_conf(resolv_conf), libc, rng)
+    resolution = addresses(name, parse_resolv_conf(resolv_conf), libc, rng, ipv4_only=ipv4_only)
     replies: list[Reply | None] | None = None
     client = StubClient(network)
     try:

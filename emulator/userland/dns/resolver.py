@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import copy
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     import random
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from podwire.emulator.net.aio.stack import StackNetwork
 
@@ -14,7 +15,8 @@ if TYPE_CHECKING:
 class Resolver:
     """Resolves names as the libc (``glibc`` or ``musl``) of a container's image would.
 
-    ``read`` returns a file of the container, or raises OSError.
+    ``read`` returns a file of the container, or raises OSError.  ``env`` is the process's
+    environment.
     """
 
     def __init__(
@@ -23,21 +25,35 @@ class Resolver:
         read: Callable[[str], bytes],
         libc: str,
         rng: random.Random,
+        env: Mapping[str, str] | None = None,
     ) -> None:
         self._network = network
         self._read = read
         self._libc = libc
         self._rng = rng
+        self._env = env or {}
+        self._ipv4_only = False
+
+    def for_process(self, env: Mapping[str, str], *, ipv4_only: bool) -> Resolver:
+        """The resolver of a process with this environment; ``ipv4_only`` omits AAAA queries."""
+        resolver = copy.copy(self)
+        resolver._env, resolver._ipv4_only = env, ipv4_only
+        return resolver
 
     async def __call__(self, name: str) -> list[str]:
         """The IPv4 addresses of a name; raises socket.gaierror."""
         if found := self._from_hosts(name):
             return found
         # Many nodes never ask, and it takes 3 MB.
+        from podwire.emulator.userland.dns.core.resolv_conf import with_environment
         from podwire.emulator.userland.dns.queries import look_up
 
         config = self._text("/etc/resolv.conf")
-        return await look_up(self._network, name, config, self._libc, self._rng)
+        if self._libc != "musl":
+            config = with_environment(config, self._env)
+        return await look_up(
+            self._network, name, config, self._libc, self._rng, ipv4_only=self._ipv4_only
+        )
 
     def _text(self, path: str) -> str:
         try:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.userland.dns.resolver import Resolver
 
 if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ShellContext
@@ -28,8 +29,11 @@ def parse_hosts(text: str) -> dict[str, str]:
     return table
 
 
-async def resolve(ctx: ShellContext, host: str) -> str:
-    """Return the address of ``host`` as text; raises ResolveError if it has none."""
+async def resolve(ctx: ShellContext, host: str, *, ipv4_only: bool = False) -> str:
+    """Return the address of ``host`` as text; raises ResolveError if it has none.
+
+    ``ipv4_only`` is a command's ``-4``, which sends no AAAA query.
+    """
     try:
         return format_ip(parse_ip(host))
     except UsageError:
@@ -40,7 +44,11 @@ async def resolve(ctx: ShellContext, host: str) -> str:
         table = {}
     if host.lower() in table:
         return table[host.lower()]
+    network = ctx.network
+    if isinstance(resolver := getattr(network, "resolver", None), Resolver):
+        own = resolver.for_process(ctx.env, ipv4_only=ipv4_only)
+        network = network.with_resolver(lambda _: own)
     try:
-        return (await ctx.network.getaddrinfo(host))[0]
+        return (await network.getaddrinfo(host))[0]
     except (socket.gaierror, OSError):
         raise ResolveError(host) from None

@@ -82,8 +82,13 @@ class LookupFailedError(PodwireError):
         self.number = number
 
 
-def addresses(name: str, config: ResolvConf, libc: str, rng: random.Random) -> Lookup:
-    """Find the IPv4 addresses of a name; raises LookupFailedError."""
+def addresses(
+    name: str, config: ResolvConf, libc: str, rng: random.Random, *, ipv4_only: bool = False
+) -> Lookup:
+    """Find the IPv4 addresses of a name; raises LookupFailedError.
+
+    ``ipv4_only`` is getaddrinfo's AF_INET, which sends no AAAA query.
+    """
     try:
         dns.name.from_text(name)
     except dns.exception.DNSException:
@@ -91,8 +96,9 @@ def addresses(name: str, config: ResolvConf, libc: str, rng: random.Random) -> L
     if not config.nameservers:
         raise LookupFailedError(EAI_AGAIN, libc)
     error = EAI_NONAME
+    kinds = (A,) if ipv4_only or (config.no_aaaa and libc != "musl") else (A, AAAA)
     for candidate in candidates(name, config, libc):
-        found, number = yield from _query(candidate, config, libc, rng)
+        found, number = yield from _query(candidate, kinds, config, libc, rng)
         if found:
             return Found(candidate.rstrip("."), found)
         if number == EAI_NONAME:
@@ -112,20 +118,22 @@ def candidates(name: str, config: ResolvConf, libc: str) -> list[str]:
     searched = [f"{name}.{domain}." for domain in config.search if domain]
     if name.count(".") >= config.ndots:
         return [plain] if libc == "musl" else [plain, *searched]
+    if searched and config.no_tld_query and libc != "musl" and "." not in name:
+        return searched
     return [*searched, plain]
 
 
 def _query(
-    name: str, config: ResolvConf, libc: str, rng: random.Random
+    name: str, kinds: tuple[int, ...], config: ResolvConf, libc: str, rng: random.Random
 ) -> Generator[Round, list[Reply | None], tuple[list[str], int]]:
-    """Ask for A and AAAA of one complete name, server after server, attempt after attempt."""
+    """Ask for the records of one complete name, server after server, attempt after attempt."""
     try:
         dns.name.from_text(name)
     except dns.exception.DNSException:
         return [], EAI_NONAME
     questions = tuple(
         Request(name.lower(), name, int(kind), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
-        for kind in (A, AAAA)
+        for kind in kinds
     )
     # musl divides its time between the attempts, glibc restarts the timeout for each.
     wait = config.timeout_s / config.attempts if libc == "musl" else config.timeout_s
@@ -141,7 +149,7 @@ def _query(
             replies = yield Round(server, questions, tcp, wait, sending)
             if any(reply is not None and reply.truncated for reply in replies):
                 replies = yield Round(server, questions, True, wait)
-            if replies[0] is not None and replies[1] is None:
+            if replies[0] is not None and replies[-1] is None:
                 # The retries for AAAA have failed too: musl gives up, glibc does without it.
                 if libc == "musl":
                     return [], EAI_AGAIN

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 # The resolver's own limits (resolv.conf(5)); Kubernetes allows 32 search domains.
 MAX_NAMESERVERS: Final = 3
@@ -26,6 +29,8 @@ class ResolvConf:
     rotate: bool = False
     single_request: bool = False
     reopen: bool = False
+    no_aaaa: bool = False
+    no_tld_query: bool = False
 
 
 def parse_resolv_conf(text: str) -> ResolvConf:
@@ -54,7 +59,17 @@ def parse_resolv_conf(text: str) -> ResolvConf:
         "rotate" in options,
         "single-request" in options,
         "single-request-reopen" in options,
+        "no-aaaa" in options,
+        "no-tld-query" in options,
     )
+
+
+def with_environment(text: str, env: Mapping[str, str]) -> str:
+    """Append the lines that glibc's LOCALDOMAIN and RES_OPTIONS stand for; musl reads neither."""
+    for name, keyword in (("LOCALDOMAIN", "search"), ("RES_OPTIONS", "options")):
+        if name in env:
+            text += f"\n{keyword} {' '.join(env[name].split())}\n"
+    return text
 
 
 def _number(options: dict[str, str], name: str, default: int, limit: int) -> int:

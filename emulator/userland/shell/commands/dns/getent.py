@@ -15,6 +15,8 @@ USAGE: Final = "Usage: getent [OPTION...] database [key ...]\n"
 HINT: Final = "Try `getent --help' or `getent --usage' for more information.\n"
 EXIT_NOT_FOUND: Final = 2
 _FILES: Final = {"passwd": "/etc/passwd", "group": "/etc/group"}
+# Only ahosts sends two queries in parallel: hosts asks for one family after the other.
+_RESOLVER_OPTIONS: Final = {"hosts": "single-request-reopen", "ahosts": "", "ahostsv4": "no-aaaa"}
 _SYNTAX: Final = Syntax(missing="i s no-idn service", status=64)
 
 
@@ -29,7 +31,7 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
         return _from_file(ctx, _FILES[database], keys)
     if database in ("ahostsv6", "ethers", "networks", "protocols", "services", "shadow"):
         raise not_emulated(f"the database {database}")
-    if database not in ("hosts", "ahosts", "ahostsv4"):
+    if database not in _RESOLVER_OPTIONS:
         ctx.err(f"Unknown database: {database}\n{HINT}")
         return 1
     if not keys:
@@ -37,7 +39,7 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     status = 0
     for key in keys:
         try:
-            name, addresses = await look_up(ctx, key)
+            name, addresses = await look_up(ctx, key, options=_RESOLVER_OPTIONS[database])
         except (socket.gaierror, OSError):
             status = EXIT_NOT_FOUND
             continue
@@ -51,8 +53,11 @@ async def getent(ctx: ShellContext, argv: list[str]) -> int:
     return status
 
 
-async def look_up(ctx: ShellContext, key: str, server: str = "") -> tuple[str, list[str]]:
+async def look_up(
+    ctx: ShellContext, key: str, server: str = "", options: str = ""
+) -> tuple[str, list[str]]:
     """The canonical name and the addresses, as programs get them; raises socket.gaierror."""
+    from podwire.emulator.userland.dns.core.resolv_conf import with_environment
     from podwire.emulator.userland.dns.queries import find, name_of
 
     def read(path: str) -> str:
@@ -62,7 +67,7 @@ async def look_up(ctx: ShellContext, key: str, server: str = "") -> tuple[str, l
             return ""
 
     hosts = parse_hosts(read("/etc/hosts"))
-    config = read("/etc/resolv.conf")
+    config = with_environment(read("/etc/resolv.conf"), ctx.env) + f"\noptions {options}\n"
     if server:
         config = f"nameserver {server}\n" + config.replace("nameserver", "#")
     try:

@@ -302,7 +302,7 @@ async def _address(ctx: ShellContext, options: Options, url: Url) -> str:
         if host in (url.host, "*") and port == str(url.port):
             return address
     try:
-        return await resolve(ctx, url.host)
+        return await resolve(ctx, url.host, ipv4_only=options.on("ipv4"))
     except ResolveError:
         raise CurlError(6, f"Could not resolve host: {url.host}") from None
 

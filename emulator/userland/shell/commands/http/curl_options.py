@@ -15,7 +15,7 @@ from podwire.emulator.userland.shell.options import (
     UnknownOptionError,
 )
 
-# -4, -N, -q, --http1.1, --noproxy and --no-progress-meter select what this curl always does.
+# -N, -q, --http1.1, --noproxy and --no-progress-meter select what this curl always does.
 _SYNTAX: Final = Syntax(
     "output|o= write-out|w= max-time|m= connect-timeout= header|H= request|X= data|d= data-raw= "
     "data-binary= data-ascii= data-urlencode= json= form|F= upload-file|T= user|u= cookie|b= "

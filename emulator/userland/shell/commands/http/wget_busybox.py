@@ -32,7 +32,7 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
         url = parse_url(text)
         for _ in range(MAX_REDIRECTS):
             try:
-                address = await resolve(ctx, url.host)
+                address = await resolve(ctx, url.host, ipv4_only=options.ipv4_only)
             except ResolveError:
                 raise FailureError(1, f"bad address '{url.host}'") from None
             log(f"Connecting to {url.authority} ({address}:{url.port})\n")

@@ -65,7 +65,7 @@ async def _gnu_once(
 ) -> None:
     for _ in range(MAX_REDIRECTS):
         url = parse_url(shown)
-        address = await _address(ctx, url, log)
+        address = await _address(ctx, options, url, log)
         place = f"{url.host}:{url.port}"
         if address != url.host:
             place = f"{url.host} ({url.host})|{address}|:{url.port}"
@@ -204,12 +204,14 @@ def _human(size: int) -> str:
     return f" ({size}G)"
 
 
-async def _address(ctx: ShellContext, url: Url, log: Callable[[str], None]) -> str:
+async def _address(
+    ctx: ShellContext, options: Options, url: Url, log: Callable[[str], None]
+) -> str:
     literal = url.host.replace(".", "").isdigit()
     if not literal:
         log(f"Resolving {url.host} ({url.host})... ")
     try:
-        address = await resolve(ctx, url.host)
+        address = await resolve(ctx, url.host, ipv4_only=options.ipv4_only)
     except ResolveError:
         raise FailureError(
             4,

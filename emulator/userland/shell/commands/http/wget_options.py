@@ -39,6 +39,7 @@ class Options:
     resumes: bool = False
     server_response: bool = False
     spider: bool = False
+    ipv4_only: bool = False
     timeout_s: float = 0.0
     connect_timeout_s: float = 0.0
     wait_s: float = 0.0
@@ -65,6 +66,7 @@ def parse_options(argv: list[str]) -> Options:
         resumes="c" in args,
         server_response="S" in args,
         spider="spider" in args,
+        ipv4_only="4" in args,
         connect_timeout_s=args.seconds("connect-timeout", args.seconds("T", 0.0)),
         timeout_s=args.seconds("read-timeout", args.seconds("T", 0.0)),
         wait_s=args.seconds("w", 0.0),

@@ -19,14 +19,15 @@ _SYNTAX: Final = Syntax("4", missing="6 8 a b c d E e K k L l n r S X x", most=2
 
 async def telnet(ctx: ShellContext, argv: list[str]) -> int:
     """Connect, and pass on what is typed."""
-    words = _SYNTAX.parse(argv).operands
+    args = _SYNTAX.parse(argv)
+    words = args.operands
     port = whole_number(words[1]) if len(words) > 1 else 23
     if not words or not port or port > 65535:
         ctx.err(f"{COMMAND.usage}\n")
         return 1
     busybox = ctx.style == "busybox"
     try:
-        address = await resolve(ctx, words[0])
+        address = await resolve(ctx, words[0], ipv4_only="4" in args)
     except ResolveError:
         bad = f"bad address '{words[0]}'"
         unknown = f"could not resolve {words[0]}/{port}: Name or service not known"
