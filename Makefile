@@ -42,10 +42,21 @@ HYPOTHESIS_PROFILE ?= brief
 # One worker per CPU.  Tests of one file share a cluster, so a file stays on one worker.
 WORKERS = $(shell nproc)
 PYTEST = $(BIN)/python -m pytest --hypothesis-profile $(HYPOTHESIS_PROFILE)
-PARALLEL = -n $(WORKERS) --maxprocesses 8 --dist loadfile --no-loadscope-reorder
+BY_FILE = --dist loadfile --no-loadscope-reorder
+PARALLEL = -n $(WORKERS) --maxprocesses 8 $(BY_FILE)
+# Additional workers, which run only the files that mostly wait for timers.
+WAITING_WORKERS = 1
+WAITING_FILES = tests/support/waiting_files.txt
+WITH_WAITING = -p tests.support.scheduling --waiting-workers $(WAITING_WORKERS) \
+  --waiting-files=$(WAITING_FILES) -n $$(($(WORKERS) + $(WAITING_WORKERS))) --maxprocesses 8 $(BY_FILE)
 
+# The static checks use the CPU time that the parallel tests leave, and end before the serial ones.
+CHECKS = lint types contracts docs
 test: setup
-	@$(STEPS) lint types contracts docs suite
+	@nice $(STEPS) $(CHECKS) & $(STEPS) suite-parallel; parallel=$$?; wait $$!; checks=$$?; \
+	  $(STEPS) suite-serial; serial=$$?; \
+	  echo "exit codes: static checks $$checks, parallel tests $$parallel, serial tests $$serial"; \
+	  [ $$checks$$parallel$$serial = 000 ]
 
 # Four times the random examples: before a release, and after changes to the lower layers.
 thorough: setup
@@ -56,7 +67,7 @@ suite: setup
 
 # A worker that dies fails the run and is not replaced: xdist would run its last test again.
 suite-parallel: setup
-	$(PYTEST) $(PARALLEL) --max-worker-restart 0 -m "not serial" $(PATHS)
+	$(PYTEST) $(WITH_WAITING) --max-worker-restart 0 -m "not serial" $(PATHS)
 
 # Tests that measure time run while nothing else does.  Exit code 5: PATHS has no such test.
 suite-serial: setup

@@ -1,4 +1,4 @@
-"""``make suite``, the gate of this repository, fails whenever a test does."""
+"""``make test`` and ``make suite`` run every test, and fail whenever a test or a check does."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.scheduling import read_files
 
 pytestmark = [
     pytest.mark.e2e,
@@ -29,19 +30,29 @@ def test_fails_once():
 KILLS_ITS_WORKER = "def test_exits(): os._exit(0)\n"
 # Only the plugins that the recipes need are loaded: the others would take most of the time.
 PLUGINS = "-p xdist.plugin -p _hypothesis_pytestplugin"
+RECORDS_ITS_WORKER = """
+import os, pathlib
+def test_records():
+    pathlib.Path(__file__).with_suffix(".worker").write_text(os.environ["PYTEST_XDIST_WORKER"])
+"""
 
 
-def make_suite(directory: Path, tests: str) -> subprocess.CompletedProcess[str]:
+def make_suite(
+    directory: Path, tests: str, *argv: str, target: str = "suite"
+) -> subprocess.CompletedProcess[str]:
     (directory / "pytest.ini").write_text("[pytest]\nmarkers = serial\n")
     (directory / "test_sample.py").write_text(f"import os, pytest\n{tests}")
+    (directory / "waiting.txt").touch()
     env = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
     # The real Makefile, in a directory where `make setup` has nothing to do.
     (directory / "Makefile").symlink_to(MAKEFILE)
     for name in ("requirements-dev.lock", "pyproject.toml", ".installed"):
         (directory / name).touch()
+    env["PYTHONPATH"] = str(ROOT)
     settings = ["VENV=.", f"BIN={Path(sys.executable).parent}", "WORKERS=1"]
+    settings += ["WAITING_WORKERS=0", "WAITING_FILES=waiting.txt"]
     return subprocess.run(
-        ["make", "suite", "PATHS=test_sample.py", "HYPOTHESIS_PROFILE=default", *settings],
+        ["make", target, "PATHS=test_sample.py", "HYPOTHESIS_PROFILE=default", *settings, *argv],
         cwd=directory,
         env=env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "PYTEST_ADDOPTS": PLUGINS},
         capture_output=True,
@@ -51,20 +62,45 @@ def make_suite(directory: Path, tests: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_it_passes_if_all_tests_do(tmp_path: Path) -> None:
-    done = make_suite(tmp_path, PASSING + SERIAL.format(True))
+    done = make_suite(tmp_path, PASSING + SERIAL.format(True), "CHECKS=setup", target="test")
     assert (done.returncode, done.stdout.count("1 passed")) == (0, 2), done.stdout + done.stderr
 
 
 @pytest.mark.parametrize(
-    ("tests", "reported"),
+    ("target", "tests", "reported"),
     [
-        (FAILS_ONCE + SERIAL.format(True), "test_fails_once"),
-        (KILLS_ITS_WORKER + PASSING, "test_exits"),
-        (PASSING + SERIAL.format(False), "test_serial"),
+        ("test", FAILS_ONCE + SERIAL.format(True), "test_fails_once"),
+        ("suite", KILLS_ITS_WORKER + PASSING, "test_exits"),
+        ("suite", PASSING + SERIAL.format(False), "test_serial"),
+        ("test", PASSING + SERIAL.format(False), "test_serial"),
     ],
-    ids=["flaky", "dead worker", "serial"],
+    ids=["flaky", "dead worker", "serial", "serial in make test"],
 )
-def test_it_fails_if_any_test_does(tmp_path: Path, tests: str, reported: str) -> None:
-    done = make_suite(tmp_path, tests)
+def test_it_fails_if_any_test_does(tmp_path: Path, target: str, tests: str, reported: str) -> None:
+    done = make_suite(tmp_path, tests, "CHECKS=setup", target=target)
     assert done.returncode != 0
     assert f"FAILED test_sample.py::{reported}" in done.stdout, done.stdout + done.stderr
+
+
+def test_it_fails_if_a_static_check_does(tmp_path: Path) -> None:
+    done = make_suite(tmp_path, PASSING, "CHECKS=missing", target="test")
+    assert done.returncode != 0
+    assert "static checks 2, parallel tests 0, serial tests 0" in done.stdout
+
+
+def test_the_additional_worker_runs_only_waiting_files(tmp_path: Path) -> None:
+    busy, waiting = ([f"test_{kind}_{n}" for n in range(4)] for kind in ("busy", "waiting"))
+    for name in busy + waiting:
+        (tmp_path / f"{name}.py").write_text(RECORDS_ITS_WORKER)
+    (tmp_path / "waiting.txt").write_text("".join(f"{name}.py\n" for name in waiting))
+    done = make_suite(tmp_path, "", "PATHS=.", "WAITING_WORKERS=1", target="suite-parallel")
+    assert "8 passed" in done.stdout, done.stdout + done.stderr
+    workers = {path.stem: path.read_text() for path in tmp_path.glob("*.worker")}
+    (regular,) = {workers[name] for name in busy}
+    assert workers[waiting[0]] != regular
+
+
+def test_the_waiting_files_exist() -> None:
+    files = read_files(ROOT / "tests/support/waiting_files.txt")
+    assert files
+    assert [file for file in files if not (ROOT / file).is_file()] == []
