@@ -245,6 +245,9 @@ class SocketTable(LocalDelivery):
         state = connection.state
         if state is State.SYN_RECEIVED:
             return self._deliver_to_half_open(key, connection, segment)
+        if state is State.CLOSED and segment.flags & ACK:
+            # It has just ended, and stays in the table until its last segments are sent.
+            return self._deliver_to_listener(key, segment, None)
         if state is State.TIME_WAIT and segment.flags & (SYN | ACK | RST) == SYN:
             # RFC 9293 section 3.10.7.4: a new connection may begin if its number is beyond the old.
             ahead = (segment.seq - connection.rcv.next) & SEQ_MASK
