@@ -53,6 +53,8 @@ class Proxier:
         self._netfilter = namespace.netfilter
         for name, value in CONNTRACK_SYSCTLS.items():
             namespace.sysctl[name] = value
+        if namespace.sysctl.get(settings.TCP_BE_LIBERAL):
+            node = replace(node, tcp_be_liberal=True)
         self._node = node
         self._wanted: dict[PortId, Wanted] = {}
         self._ports_of: dict[str, list[PortId]] = {}

@@ -92,6 +92,8 @@ class ProxyBehavior(NamedTuple):
     skips_open_ranges: bool = True
     # The nftables mode (1.29) can be selected.
     has_nftables: bool = True
+    # Since 1.15: KUBE-FORWARD drops INVALID packets.
+    drops_invalid: bool = True
 
 
 class FlannelBehavior(NamedTuple):
@@ -197,7 +199,7 @@ KUBEADM_2018: Final = Era(
             stopping="Killing container with id docker://{name}:Need to kill Pod",
         ),
     ),
-    ProxyBehavior(has_nftables=False),
+    ProxyBehavior(has_nftables=False, drops_invalid=False),
     tools=Tools(
         has_legacy_iproute=True,
         has_legacy_iptables=True,
@@ -243,6 +245,7 @@ COREOS_2017: Final = Era(
         reads_only_local=True,
         skips_open_ranges=False,
         has_nftables=False,
+        drops_invalid=False,
     ),
     FlannelBehavior(
         validates_subnets=False,

@@ -109,7 +109,8 @@ def common_rules(node: NodeConfig) -> Ruleset:
     else:
         spared = "" if node.localhost_node_ports else "! -d 127.0.0.0/8"
         nat.rule(names.SERVICES, last, _LOCAL_DESTINATION, spared, jump)
-    filtering.rule(names.FORWARD, "-m conntrack --ctstate INVALID -j DROP")
+    if node.behavior.drops_invalid and not node.tcp_be_liberal:
+        filtering.rule(names.FORWARD, "-m conntrack --ctstate INVALID -j DROP")
     filtering.rule(
         names.FORWARD, comment("kubernetes forwarding rules"), f"-m mark --mark {_MARK} -j ACCEPT"
     )

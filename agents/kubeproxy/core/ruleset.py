@@ -44,6 +44,8 @@ class NodeConfig:
     localhost_node_ports: bool = True
     node_port_addresses: tuple[str, ...] = ()
     service_cidrs: tuple[Prefix, ...] = ()
+    # nf_conntrack_tcp_be_liberal when kube-proxy started.
+    tcp_be_liberal: bool = False
 
     @property
     def masquerades(self) -> bool:

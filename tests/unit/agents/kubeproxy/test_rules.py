@@ -11,8 +11,11 @@ from podwire.agents.kubeproxy.core import names
 from podwire.agents.kubeproxy.core.conntrack import UdpFlow, UdpServices
 from podwire.agents.kubeproxy.core.model import NO_BACKENDS, Key, read_service
 from podwire.agents.kubeproxy.core.ruleset import NodeConfig, Ruleset, missing_jumps
+from podwire.agents.kubeproxy.daemon import make_proxier
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
+from tests.support.net.kubeproxy_node import Namespace
 from tests.support.net.proxy_rules import desired_ruleset, read_slices
 
 GOLDEN = Path(__file__).parent / "golden"
@@ -302,3 +305,15 @@ def test_an_invalid_endpoint_does_not_spoil_the_others() -> None:
     found = read_slices([piece], "node-0")
     assert [*found[Key("ns", "web", "")].plain] == ["10.0.0.4:80"]
     assert not found[Key("ns", "web", "bad")].plain
+
+
+@pytest.mark.parametrize(
+    ("era", "liberal", "drops"),
+    [("modern", 0, True), ("modern", 1, False), ("2018", 0, False), ("2017", 0, False)],
+)
+def test_which_releases_drop_invalid_packets(era: str, liberal: int, drops: bool) -> None:
+    namespace = Namespace()
+    namespace.sysctl[TCP_BE_LIBERAL] = liberal
+    node = NodeConfig("node-a", "192.168.0.2", behavior=ERAS[era].kube_proxy)
+    make_proxier(namespace, node).sync([], {})
+    assert ("--ctstate INVALID" in str(namespace.netfilter.snapshot())) is drops
