@@ -185,7 +185,7 @@ class NodeFaults:
         probabilities = {
             fault.name: fault.probability
             for fault in self._state.faults
-            if isinstance(fault, Incident) and fault.machine == self._config.name
+            if isinstance(fault, Incident) and fault.affects(self._config.name)
         }
         if probabilities or self._kernel.root.netfilter.conntrack.incidents is not None:
             from podwire.emulator.net.stack import incidents  # few clusters have such a fault

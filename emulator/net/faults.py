@@ -47,12 +47,17 @@ _DNS_PORT: Final = 53
 # Incidents, and the packets that a node with one loses.
 DNS_RACE: Final = "dns-race"
 SNAT_RACE: Final = "snat-race"
+INVALID_RESET: Final = "invalid-reset"
 VXLAN_CHECKSUM: Final = "vxlan-checksum"
 INCIDENTS: Final = {
     DNS_RACE: "the second of two parallel DNS queries to a Service",
     SNAT_RACE: "the first packet of a connection with source NAT but without --random-fully",
     VXLAN_CHECKSUM: "its own packets to Services through a VXLAN device with checksum offload",
+    INVALID_RESET: "connections through Services, which a segment outside the TCP window resets "
+    "unless a rule drops INVALID packets",
 }
+# The machine of an incident that applies to the nodes that are added later.
+LATER_NODES: Final = "*"
 
 
 class Impairment(NamedTuple):
@@ -233,16 +238,23 @@ class ProcessFault:
 class Incident:
     """A well-known kernel bug on the node ``machine``.
 
-    ``name`` is ``dns-race``, ``snat-race`` or ``vxlan-checksum``.  ``probability`` is the
-    percentage of the susceptible packets that are lost.
+    ``name`` is ``dns-race``, ``snat-race``, ``vxlan-checksum`` or ``invalid-reset``.
+    ``probability`` is the percentage of the susceptible packets that trigger it.  If ``machine`` is
+    ``*``, it applies to all nodes except ``earlier``, those that existed when it was injected.
     """
 
     name: str
     machine: str
     probability: float = 100
+    earlier: tuple[str, ...] = ()
+
+    def affects(self, node: str) -> bool:
+        """Return whether a node has this incident."""
+        return node not in self.earlier if self.machine == LATER_NODES else node == self.machine
 
     def __str__(self) -> str:
-        return f"{self.machine} has the incident {self.name} (probability {self.probability:g} %)"
+        who = "every node added later" if self.machine == LATER_NODES else self.machine
+        return f"{who} has the incident {self.name} (probability {self.probability:g} %)"
 
 
 Fault = LinkFault | ProcessFault | Incident
@@ -291,6 +303,8 @@ def to_json(fault: Fault, pods: Iterable[tuple[str, str]] = ()) -> dict[str, Any
     if isinstance(fault, Incident):
         # Readers of the list expect the keys of a link fault in every entry.
         unimpaired = to_json(LinkFault(machines(fault.machine), (), Impairment()))
+        if fault.earlier:
+            unimpaired["earlier"] = [*fault.earlier]
         return unimpaired | {"incident": fault.name, "probability": fault.probability}
     link = fault if isinstance(fault, LinkFault) else fault.as_link_fault()
     value: dict[str, Any] = {
@@ -335,7 +349,8 @@ def machine_faults(entries: Iterable[Mapping[str, Any]]) -> list[ProcessFault]:
 
 def _parse(value: Mapping[str, Any]) -> Fault:
     if "incident" in value:
-        return Incident(value["incident"], value["machines"][0], value["probability"])
+        earlier = tuple(value.get("earlier", ()))
+        return Incident(value["incident"], value["machines"][0], value["probability"], earlier)
     program, delay_s = value.get("program", ""), value.get("delay_s", 0)
     if program or "kind" in value:
         kind = value.get("kind") or (SLOW if delay_s else CRASH)

@@ -203,9 +203,10 @@ class ClusterFaults(ClusterObjects):
     ) -> AsyncGenerator[None]:
         """Give nodes a kernel bug during an ``async with`` block, like ``podwire incident``.
 
-        ``name`` is ``dns-race``, ``snat-race`` or ``vxlan-checksum``.  ``nodes`` is a
-        comma-separated list; the default is all current nodes.  ``probability`` is the percentage
-        of the susceptible packets that are lost.  In nested blocks, the innermost one applies.
+        ``name`` is ``dns-race``, ``snat-race``, ``vxlan-checksum`` or ``invalid-reset``.
+        ``nodes`` is a comma-separated list; the default is all nodes, including those added later.
+        ``probability`` is the percentage of the susceptible packets that trigger the bug.  In
+        nested blocks, the innermost one applies.
 
         Raises ``UsageError`` for an unknown name or node, or a probability out of range.
         """
@@ -222,8 +223,8 @@ class ClusterFaults(ClusterObjects):
 
         ``timetable`` is the path of a YAML file, a multi-line YAML string, or a list of entries
         such as ``{"at": "5s", "for": "10s", "cut": ["web", "client"]}``.  Each entry names one of
-        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang`` and ``slow``, and may set that
-        method's keyword arguments; ``delay`` and ``jitter`` are durations such as ``100ms``.
+        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow`` and ``incident``, and may
+        set that method's keyword arguments; ``delay`` and ``jitter`` are durations such as ``1s``.
         ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
         lasts until the block exits.  A fault that follows another on the same target begins when
         that one has been healed, which can be later than ``at``.

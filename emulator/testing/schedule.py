@@ -5,6 +5,7 @@ A list in YAML.  Each entry begins ``at`` a time, and ends after ``for`` or with
     - {at: 5s, for: 10s, cut: [web, client]}
     - {at: 20s, impair: [node-0, node-1], loss: 10, delay: 100ms}
     - {at: 30s, for: 5s, crash: node-1}
+    - {at: 40s, incident: dns-race, nodes: node-0, probability: 30}
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from podwire.emulator.base.single_error import single_error
 from podwire.emulator.cluster.faults.injector import (
     MAX_DELAY_S,
     check_impairment,
+    check_incident,
     check_process_fault,
     is_program,
 )
@@ -41,6 +43,7 @@ Timetable = str | os.PathLike[str] | Iterable[Mapping[str, Any]]
 
 LINKS: Final = ("cut", "impair")
 MACHINES: Final = ("crash", "poweroff", "hang", "slow")
+FAULTS: Final = (*LINKS, *MACHINES, "incident")
 TIMES: Final = ("delay", "jitter")
 # The keyword arguments of each fault's method.
 OPTIONS: Final = {
@@ -50,6 +53,7 @@ OPTIONS: Final = {
         *("one_way", "namespace"),
     ),
     "slow": ("delay",),
+    "incident": ("nodes", "probability"),
 }
 
 
@@ -86,9 +90,9 @@ def _entry(fields: dict[str, Any], where: str) -> Entry:
     rest = dict(fields)
     at_s = _seconds(rest.pop("at", "0s"), f"{where}.at")
     lasts = rest.pop("for", None)
-    faults = [name for name in (*LINKS, *MACHINES) if name in rest]
+    faults = [name for name in FAULTS if name in rest]
     if len(faults) != 1:
-        raise UsageError(f"{where}: expected one of {', '.join((*LINKS, *MACHINES))}")
+        raise UsageError(f"{where}: expected one of {', '.join(FAULTS)}")
     places = rest.pop(faults[0])
     places = tuple(places) if isinstance(places, list | tuple) else (places,)
     are_names = all(isinstance(place, str | int) for place in places)
@@ -123,6 +127,11 @@ def _check_options(fault: str, places: tuple[str, ...], options: dict[str, Any])
         if name not in known:
             fields = ", ".join(("at", "for", *known))
             raise UsageError(f"{fault} has no field {name!r} (available: {fields})")
+    if fault == "incident":
+        check_incident(places[0], options.get("probability", 100))
+        if (nodes := options.get("nodes")) is not None:
+            check_text("nodes", nodes, "separate several names with commas: 'node-0,node-1'")
+        return
     if fault in MACHINES:
         check_process_fault(places[0], fault, options.get("delay", MAX_DELAY_S))
         return

@@ -19,7 +19,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=100,
         metavar="PERCENT",
-        help="percentage of the susceptible packets that are lost (default: 100)",
+        help="percentage of the susceptible packets that trigger the bug (default: 100)",
     )
     parser.add_argument(
         "incident",
@@ -27,7 +27,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="; ".join(f"{name}: a node loses {lost}" for name, lost in INCIDENTS.items()),
     )
     parser.add_argument(
-        "nodes", metavar="NODE", nargs="*", help="affected nodes (default: all current nodes)"
+        "nodes", metavar="NODE", nargs="*", help="affected nodes (default: all, also later ones)"
     )
 
 

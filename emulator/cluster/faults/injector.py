@@ -25,6 +25,7 @@ from podwire.emulator.net.faults import (
     INCIDENTS,
     KUBE_PROXY,
     KUBELET,
+    LATER_NODES,
     MACHINE,
     POD,
     POWEROFF,
@@ -123,6 +124,17 @@ def check_process_fault(name: str, kind: str, delay_s: float) -> None:
     if kind == POWEROFF and is_program(name):
         raise UsageError(
             f"{kind} applies only to nodes, controlplane and etcd; use 'crash' or 'hang' for {name}"
+        )
+
+
+def check_incident(name: str, probability: float) -> None:
+    """Raise UsageError for an incident that is invalid in any cluster."""
+    if name not in INCIDENTS:
+        raise UsageError(f"incident: unknown name {name!r} (available: {available(INCIDENTS)})")
+    if type(probability) not in (int, float) or not 0 < probability <= 100:
+        raise UsageError(
+            "incident: the probability must be more than 0 and at most 100 percent, got "
+            f"{probability!r}"
         )
 
 
@@ -260,23 +272,18 @@ class Injector:
         return tuple(ProcessFault(kind, node, program, delay_s) for node in places[name])
 
     def plan_incident(self, name: str, nodes: str | None, probability: float) -> Faults:
-        """Return an incident for each of the comma-separated nodes, or for all nodes.
+        """Return an incident for each of the comma-separated nodes, or for all, also later ones.
 
         Raises UsageError.
         """
-        if name not in INCIDENTS:
-            raise UsageError(f"incident: unknown name {name!r} (available: {available(INCIDENTS)})")
-        if type(probability) not in (int, float) or not 0 < probability <= 100:
-            raise UsageError(
-                "incident: the probability must be more than 0 and at most 100 percent, got "
-                f"{probability!r}"
-            )
+        check_incident(name, probability)
         known = [each["name"] for each in self._status["nodes"]]
         names = known if nodes is None else self._names(nodes) or [nodes]
         for node in names:
             if node not in known:
                 raise UsageError(f"incident: unknown node {node!r} (available: {available(known)})")
-        return tuple(Incident(name, node, probability) for node in dict.fromkeys(names))
+        later = [Incident(name, LATER_NODES, probability, tuple(known))] if nodes is None else []
+        return (*(Incident(name, node, probability) for node in dict.fromkeys(names)), *later)
 
     def select(self, near: str, far: str | None = None, namespace: str = "default") -> Faults:
         """Return the active faults that name one of ``near``, or only those between two sides.
@@ -309,10 +316,15 @@ class Injector:
 
         one, names = side(near), {*self._names(near)}
         if far is None:
+            nodes = names & {each["name"] for each in self._status["nodes"]}
             return (
                 *(link for link in links if not one.isdisjoint(link.targets)),
                 *(each for each in processes if names & {each.machine, each.program, each.place}),
-                *(each for each in incidents if names & {each.machine, each.name}),
+                *(
+                    each
+                    for each in incidents
+                    if each.name in names or any(map(each.affects, nodes))
+                ),
             )
         two = side(far)
         return tuple(

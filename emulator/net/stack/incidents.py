@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.faults import DNS_RACE, SNAT_RACE, VXLAN_CHECKSUM
+from podwire.emulator.net.faults import DNS_RACE, INVALID_RESET, SNAT_RACE, VXLAN_CHECKSUM
 from podwire.emulator.net.stack.devices.qdisc import TX_CHECKSUM, is_on
+from podwire.emulator.net.stack.netfilter.conntrack import settings
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     DST_NAT,
     SEEN_REPLY,
@@ -17,17 +18,21 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     Connection,
     tuple_of,
 )
-from podwire.emulator.net.stack.packet import UDP, Packet
+from podwire.emulator.net.stack.packet import TCP, UDP, Packet
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.wire import tcp
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.netns import NetNs
-    from podwire.emulator.net.stack.skb import Skb
 
 _DNS_PORT: Final = 53
 # Queries count as parallel within this time: long enough for a busy host, shorter than any retry.
 PARALLEL_S: Final = 0.5
+# How far ahead a stray segment is: the largest window that TCP can offer.
+STRAY_OFFSET: Final = 1 << 30
 
 
 class Incidents:
@@ -59,8 +64,35 @@ class Incidents:
         """Decide on a connection that is about to be confirmed."""
         return connection is self.predictable_port and self._occurs(SNAT_RACE)
 
+    def add_stray_segment(self, connection: Connection, packet: Packet, reply: bool) -> None:
+        """Decide on a known connection's packet: a Service's data can bring a stray segment.
+
+        The rest is the stack's ordinary behavior.  Outside the window, the segment is INVALID and
+        keeps the endpoint's address, and the client answers that unknown connection with a RST.
+        """
+        if INVALID_RESET not in self.probabilities or connection.proto != TCP:
+            return
+        if not connection.status & DST_NAT:
+            return
+        if packet.flow is not None:
+            # In both directions: cached ACKs would overtake the client's RST.
+            packet.flow.cacheable = False
+        device = self._ns.devices.get(packet.in_dev)
+        if device is None or not reply:
+            return
+        seq, ack, _, window, length = tcp.window_fields(packet.data, packet.header_len)
+        if length and self._occurs(INVALID_RESET):
+            stray = Segment((seq + STRAY_OFFSET) & SEQ_MASK, ack, tcp.ACK, window)
+            data = emit_packet(packet.src, packet.dst, packet.sport, packet.dport, 0, stray)
+            self._ns.kernel.backlog(device, Skb(device.mac, device.mac, ETHERTYPE_IPV4, data))
+
     def breaks_checksum(self, device: Device, skb: Skb) -> bool:
-        """Decide on a frame that enters a VXLAN device: those from the node to a Service can."""
+        """Decide on a frame that enters a VXLAN device: those from the node to a Service can.
+
+        On the affected systems, a connection's first packet keeps kube-proxy's mark, so its outer
+        UDP flow is masqueraded, which breaks the checksum.  Later packets have no mark, but share
+        that flow until its conntrack entry expires: in the 32 s before the seventh SYN.
+        """
         if VXLAN_CHECKSUM not in self.probabilities or skb.ethertype != ETHERTYPE_IPV4:
             return False
         key = tuple_of(Packet(skb.data))
@@ -70,11 +102,18 @@ class Incidents:
         found = self._ns.netfilter.conntrack.lookup(key.inverse())
         if found is None or not found[1] or not found[0].status & DST_NAT:
             return False
-        if not self._ns.is_local(found[0].original.src):
+        connection, now = found[0], self._ns.kernel.clock()
+        if now >= connection.bad_checksum_until and not (
+            connection.packets[0] == 1
+            and self._ns.is_local(connection.original.src)
+            and self._occurs(VXLAN_CHECKSUM)
+        ):
             return False
+        timeout_s = self._ns.netfilter.conntrack.timeout(settings.UDP_TIMEOUT)
+        connection.bad_checksum_until = now + timeout_s
         if skb.flow is not None:
             skb.flow.cacheable = False
-        return self._occurs(VXLAN_CHECKSUM)
+        return True
 
 
 def apply(ns: NetNs, probabilities: dict[str, float]) -> None:

@@ -107,7 +107,6 @@ NOT_EMULATED: Final = frozenset(
         "net.ipv4.conf.all.medium_id",
         "net.ipv4.ip_default_ttl",
         "net.ipv4.tcp_syncookies",
-        conntrack.TCP_BE_LIBERAL,
         "secure_redirects",
         "shared_media",
         "unres_qlen_bytes",

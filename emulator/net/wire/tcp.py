@@ -21,6 +21,7 @@ ECE: Final = 0x40
 CWR: Final = 0x80
 
 _HEADER = struct.Struct("!HHIIBBHHH")
+_WINDOW_FIELDS = struct.Struct("!4xIIBBH")
 OPT_END, OPT_NOP, OPT_MSS, OPT_WSCALE, OPT_SACK_OK, OPT_SACK, OPT_TIMESTAMPS = 0, 1, 2, 3, 4, 5, 8
 
 
@@ -155,6 +156,20 @@ def seq_of(data: bytes, at: int) -> int:
 def ack_of(data: bytes, at: int) -> int:
     """Return the acknowledgment number."""
     return int.from_bytes(data[at + 8 : at + 12], "big")
+
+
+def window_fields(data: bytes, at: int) -> tuple[int, int, int, int, int]:
+    """Return a complete segment's sequence and ACK numbers, flags, window and payload length."""
+    seq, ack, offset, flags, window = _WINDOW_FIELDS.unpack_from(data, at)
+    return seq, ack, flags, window, len(data) - at - (offset >> 4) * 4
+
+
+def window_scale(data: bytes, at: int) -> int:
+    """Return the value of the window scale option; -1 if there is none."""
+    position = _find_option(data, at, OPT_WSCALE)
+    if position is None or position + 3 > len(data) or data[position + 1] != 3:
+        return -1
+    return data[position + 2]
 
 
 def has_option(data: bytes, at: int, wanted: int) -> bool:

@@ -32,6 +32,7 @@ EVIDENCE: Final = {
         r"missed +mcast\s+\d+ +\d+ +0 +[1-9]",
         r"\n +[1-9]\d* +\S+ DROP .* icmptype 3 code 4",
         r"pkt \(dropped [1-9]",
+        r"invalid=[1-9]\d* insert=0 .*\n(?:.*\n){1,3}100000",
     )
 }
 # Every other command is run.  Each of these names the test that covers it, or the reason.

@@ -24,9 +24,11 @@ from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.hooks import AddressType, Hook
 from podwire.emulator.net.stack.netfilter import Netfilter, run_conntrack, run_iptables_save
 from podwire.emulator.net.stack.netfilter.conntrack.connection import Tuple
+from podwire.emulator.net.stack.netfilter.conntrack.settings import TCP_BE_LIBERAL
 from podwire.emulator.net.stack.packet import Packet
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 from podwire.emulator.net.wire.ipv4 import decrement_ttl
+from podwire.emulator.net.wire.tcp import Options, Tcp
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -62,7 +64,7 @@ ip addr add 172.17.4.201/24 dev b0
 ip route add default via 172.17.4.1 dev b0
 ''')
 sh('iptables-restore', input=job['rules'])
-sh('sysctl -qw net.netfilter.nf_conntrack_tcp_be_liberal=1')
+sh(f"sysctl -qw net.netfilter.nf_conntrack_tcp_be_liberal={job['liberal']}")
 wires = {}
 for dev in ('a1', 'b1'):
     wire = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x0800))
@@ -180,8 +182,10 @@ def icmp(src: str, dst: str, kind: int, code: int, rest: bytes) -> bytes:
 class Router:
     """The little of a router that the comparison needs, around our netfilter."""
 
-    def __init__(self) -> None:
-        self.netfilter = Netfilter(self, clock=lambda: 1000.0, rng=random.Random(1))
+    def __init__(self, liberal: int = 1) -> None:
+        self.liberal = liberal
+        sysctl = {TCP_BE_LIBERAL: liberal}
+        self.netfilter = Netfilter(self, clock=lambda: 1000.0, rng=random.Random(1), sysctl=sysctl)
         self.netfilter.restore(RULES, noflush=False)
 
     def address_type(self, ip: int) -> AddressType:
@@ -286,7 +290,9 @@ def tracked(lines: str) -> list[tuple[str, int]]:
     return sorted(found)
 
 
-def compare_with_linux(router: Router, packets: Iterable[tuple[str, bytes]]) -> None:
+def compare_with_linux(
+    router: Router, packets: Iterable[tuple[str, bytes]], *, timeouts: bool = True
+) -> None:
     """Feed both; ``packets`` may look at the router between two of them."""
     steps, job = [], []
     for side, data in packets:
@@ -295,7 +301,7 @@ def compare_with_linux(router: Router, packets: Iterable[tuple[str, bytes]]) -> 
         job.append([side, data.hex(), len(expected)])
     done = subprocess.run(
         ["unshare", "--net", sys.executable, "-c", ROUTER],
-        input=json.dumps({"rules": RULES, "packets": job}),
+        input=json.dumps({"rules": RULES, "packets": job, "liberal": router.liberal}),
         capture_output=True,
         text=True,
         check=False,
@@ -315,11 +321,45 @@ def compare_with_linux(router: Router, packets: Iterable[tuple[str, bytes]]) -> 
         theirs = tracked(linux["tracked"])
         assert [text for text, _ in ours] == [text for text, _ in theirs]
         for (text, left), (_, real) in zip(ours, theirs, strict=True):
-            assert left - 5 <= real <= left, text
+            assert left - 5 <= real <= left or not timeouts, text
 
 
 def test_packets_counters_and_connections_are_those_of_linux() -> None:
     compare_with_linux(Router(), scenario())
+
+
+def windows(rng: random.Random) -> Iterable[tuple[str, bytes]]:
+    """Connections through the Service with segments in, near and far outside their windows."""
+    offsets = (0, 0, 0, 0, 0, 1, -1, 900, -900, 3000, 70_000, -70_000, -100_000, 5_000_000)
+    for port in range(41000, 41012):
+        ends = (("b", REMOTE, port, WEB, 80), ("a", POD, 8080, REMOTE, port))
+        # Some sequence numbers wrap around.
+        sent = [rng.choice((rng.getrandbits(32), 2**32 - 500)) for _ in ends]
+        for number in range(40):
+            who = number if number < 2 else 0 if number == 2 else rng.randrange(2)
+            flags, body, options, seq, ack = ACK, b"", Options(), sent[who], sent[1 - who]
+            if number < 2:
+                flags = (SYN, SYNACK)[who]
+                options = Options(wscale=rng.choice((None, 0, 3, 7)))
+                sent[who] += 1
+            elif number > 2:
+                body = bytes(rng.choice((0, 100, 1000)))
+                seq, ack = seq + rng.choice(offsets), ack + rng.choice((0,) * 20 + offsets)
+                if (seq, ack) == (sent[who], sent[1 - who]):
+                    sent[who] += len(body)
+            side, src, sport, dst, dport = ends[who]
+            window = rng.choice((0, 500, 2000, 64240))
+            segment = Tcp(sport, dport, seq % 2**32, ack % 2**32, flags, window, body, options)
+            yield side, ipv4(src, dst, 6, segment.emit(parse_ip(src), parse_ip(dst)))
+
+
+@pytest.mark.parametrize("liberal", [0, 1])
+def test_the_same_segments_are_outside_the_window(liberal: int) -> None:
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 1):
+        pytest.skip("before Linux 6.1, old segments are INVALID too")
+    router = Router(liberal)
+    compare_with_linux(router, windows(random.Random(1)), timeouts=False)
+    assert (router.netfilter.conntrack.statistics.invalid == 0) is bool(liberal)
 
 
 FLAGS = (2, 2, 2, 0x12, 0x12, 0x10, 0x10, 0x10, 0x11, 4, 0x14, 0x18, 0, 1, 0x29, 3, 6, 0x13)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from typing import TYPE_CHECKING
 
@@ -18,8 +19,13 @@ NAME = "web.default.svc.cluster.local."
 
 
 def test_an_incident_survives_its_json_form() -> None:
-    fault = Incident("dns-race", "node-1", 12.5)
+    fault = Incident("dns-race", "*", 12.5, ("node-0",))
     assert from_json([to_json(fault)]) == (fault,)
+
+
+def test_an_incident_for_later_nodes_spares_the_earlier_ones() -> None:
+    fault = Incident("dns-race", "*", earlier=("node-0",))
+    assert [fault.affects(node) for node in ("node-0", "node-1")] == [False, True]
 
 
 @pytest.mark.slow
@@ -85,3 +91,44 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
         assert await sh("client", status + service) == "200"
         await sh("node-0", "ethtool -K flannel.1 tx-checksum-ip-generic off")
         assert await sh("node-0", status + service) == "200"
+        await sh("node-0", "ethtool -K flannel.1 tx-checksum-ip-generic on")
+        connect = f"curl -s -m 70 -o /dev/null -w '%{{time_connect}}' {service}"
+        assert round(float(await sh("node-0", connect))) == 63
+
+    async def invalid() -> int:
+        return int(re.findall(r"invalid=(\d+)", await sh("node-0", "conntrack -S"))[0])
+
+    await sh("web", "dd if=/dev/zero of=/usr/share/nginx/html/big bs=1000 count=100")
+    download = f"curl -sS -m 9 -o /dev/null -w '%{{size_download}}' {service}/big 2>&1"
+    reset, rule = "Connection reset by peer", "-m conntrack --ctstate INVALID -j DROP"
+    liberal = "net.netfilter.nf_conntrack_tcp_be_liberal"
+    async with cluster.incident("invalid-reset", "node-0"):
+        before = await invalid()
+        # kube-proxy's rule protects only forwarded packets.
+        assert await sh("client", download) == "100000"
+        assert await invalid() > before
+        assert reset in await sh("node-0", download)
+        assert await sh("node-0", download.replace(service, pod_ip)) == "100000"
+        await sh("node-0", f"iptables -I INPUT {rule}")
+        assert await sh("node-0", download) == "100000"
+        await sh("node-0", f"iptables -D INPUT {rule}; iptables -D KUBE-FORWARD {rule}")
+        assert reset in await sh("client", download)
+        async with cluster.sysctl("node-0", liberal, 1):
+            before = await invalid()
+            assert [await sh(each, download) for each in ("client", "node-0")] == ["100000"] * 2
+            assert await invalid() == before
+    assert await sh("node-0", download) == "100000"
+
+    async with cluster.schedule([{"at": "5s", "for": "10s", "incident": "invalid-reset"}]):
+        for is_active in (False, True, False):
+            assert (reset in await sh("node-0", download)) is is_active
+            await asyncio.sleep(9)
+    for entry, message in (({"probability": 0}, "more than 0"), ({"nodes": [1]}, "commas")):
+        with pytest.raises(UsageError, match=message):
+            cluster.schedule([{"incident": "dns-race", **entry}])
+
+    async with cluster.incident("invalid-reset"):
+        async with cluster.crash("node-0"):
+            pass
+        await asyncio.sleep(10)
+        assert reset in await sh("node-0", download)

@@ -82,7 +82,6 @@ def test_pods_read_the_limit_and_their_own_count() -> None:
     for ns, name, reason in (
         (world.client, settings.MAX, "Permission denied"),
         (world.root, settings.COUNT, "Permission denied"),
-        (world.root, settings.TCP_BE_LIBERAL, "not emulated"),
     ):
         with pytest.raises(SysctlError, match=reason):
             write_sysctl(ns, name, "1")

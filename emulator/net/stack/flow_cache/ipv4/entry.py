@@ -136,6 +136,8 @@ class FlowEntry:
             (connection, reply, connection.status, length - base)
             for connection, reply, length in flow.connections
         )
+        for connection, _, _ in flow.connections:
+            connection.offloaded = True
         self._fdb_entries: tuple[FdbEntry, ...] = tuple(flow.fdb_entries)
         self._max_length = flow.max_length
         self._structs: dict[int, tuple[struct.Struct, struct.Struct]] = {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
     FIN,
@@ -16,6 +16,10 @@ from podwire.emulator.net.stack.netfilter.conntrack.tcp_states import (
 )
 from podwire.emulator.net.stack.packet import ICMP, TCP, UDP, Packet
 from podwire.emulator.net.wire import icmpv4, tcp, udp
+from podwire.emulator.net.wire.checksum import checksum
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.stack.netfilter.conntrack.tcp_window import Side
 
 # Traffic both ways for longer than this makes UDP a stream (nf_conntrack_proto_udp.c).
 UDP_STREAM_AFTER_S: Final = 2.0
@@ -75,6 +79,8 @@ class Connection:
     """
 
     __slots__ = (
+        "bad_checksum_until",
+        "client",
         "closing",
         "expire_at",
         "ident",
@@ -84,10 +90,12 @@ class Connection:
         "mark",
         "masquerade_dev",
         "octets",
+        "offloaded",
         "original",
         "packets",
         "proto",
         "reply",
+        "server",
         "status",
         "steady",
         "stream_at",
@@ -110,6 +118,13 @@ class Connection:
         self.last_segment = Segment.NONE
         self.last_reply = False
         self.last_end = 0
+        # TCP: the windows of both ends, each from its SYN on; unknown windows are not checked.
+        self.client: Side | None = None
+        self.server: Side | None = None
+        # The flow cache has taken over: not every packet is tracked.
+        self.offloaded = False
+        # See the incident vxlan-checksum.
+        self.bad_checksum_until = 0.0
         self.timeout_s = 0.0
         self.expire_at = now
         self.stream_at = now + UDP_STREAM_AFTER_S
@@ -141,13 +156,16 @@ UNTRACKED: Final = Connection(Tuple(0, 0, 0, 0, 0))
 def is_sound(packet: Packet) -> bool:
     """False for a packet whose transport header contradicts itself: it is INVALID.
 
-    Checksums are the stack's to verify.
+    Checksums are the stack's to verify, except a SYN's, on which window tracking depends.
     """
     data, at = packet.data, packet.header_len
     if packet.proto == TCP:
         if not tcp.HEADER_LEN <= tcp.header_length(data, at) <= len(data) - at:
             return False
-        return tcp.flags_of(data, at) & ~PSH & 0x3F in VALID_FLAGS
+        flags = tcp.flags_of(data, at)
+        if flags & SYN and checksum(data[at:], packet.src + packet.dst + TCP + len(data) - at):
+            return False
+        return flags & ~PSH & 0x3F in VALID_FLAGS
     if packet.proto == UDP:
         return udp.length_of(data, at) != 0
     return True

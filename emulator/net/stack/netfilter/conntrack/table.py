@@ -14,7 +14,7 @@ from __future__ import annotations
 import enum
 from typing import TYPE_CHECKING, Final
 
-from podwire.emulator.net.stack.netfilter.conntrack import settings
+from podwire.emulator.net.stack.netfilter.conntrack import settings, tcp_window
 from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     ASSURED,
     CONFIRMED,
@@ -80,6 +80,36 @@ class ConntrackStatistics:
         self.early_drop = 0
 
 
+def _check_window(
+    connection: Connection, packet: Packet, reply: bool, kind: Segment, state: TcpState
+) -> int:
+    """Return the verdict of ``tcp_window`` on a segment that is valid in the connection's state."""
+    client, server = connection.client, connection.server
+    if client is None:
+        return tcp_window.IN_WINDOW
+    data, at = packet.data, packet.header_len
+    if kind <= Segment.SYNACK:
+        if state == TcpState.SYN_SENT and kind == Segment.SYN and not reply:
+            connection.client = tcp_window.Side(data, at)
+            return tcp_window.IN_WINDOW
+        if state != TcpState.SYN_SENT or kind == Segment.SYN:
+            # A simultaneous open.
+            connection.client = None
+            return tcp_window.IN_WINDOW
+        server = connection.server = tcp_window.Side(data, at)
+        tcp_window.agree_on_scale(client, server)
+    elif server is None or (
+        # A RST may answer a SYN that was let through, or follow a FIN, with any number.
+        kind == Segment.RST
+        and (connection.last_segment == Segment.SYN or state > TcpState.ESTABLISHED)
+    ):
+        return tcp_window.IN_WINDOW
+    sender, receiver = (server, client) if reply else (client, server)
+    if connection.offloaded:
+        return tcp_window.check_offloaded(sender, receiver, data, at, connection.octets[reply])
+    return tcp_window.check(sender, receiver, data, at)
+
+
 class ConntrackTable:
     """All confirmed connections of a namespace, each under both of its tuples."""
 
@@ -115,7 +145,8 @@ class ConntrackTable:
         """The maximum number of entries; 0 for no limit."""
         return self._root_sysctl.get(settings.MAX, settings.DEFAULT_MAX)
 
-    def _timeout(self, name: str) -> float:
+    def timeout(self, name: str) -> float:
+        """Return the value of a timeout's sysctl, in seconds."""
         return float(self._sysctl.get(name, settings.TIMEOUTS[name]))
 
     def notify(self, event: Event, connection: Connection) -> None:
@@ -187,8 +218,10 @@ class ConntrackTable:
                 return None
             return self._create(packet, key, now)
         connection, reply = found
-        if self.incidents is not None and self.incidents.loses_dns_race(connection, packet, now):
-            return self._lose_race("dns-race", "a parallel query inserted the same tuple first")
+        if self.incidents is not None:
+            if self.incidents.loses_dns_race(connection, packet, now):
+                return self._lose_race("dns-race", "a parallel query inserted the same tuple first")
+            self.incidents.add_stray_segment(connection, packet, reply)
         if self.listeners:
             is_valid = self._advance_and_notify(connection, packet, reply, now)
         else:
@@ -326,14 +359,13 @@ class ConntrackTable:
                 return False
             connection.tcp_state = state
             connection.last_segment = segment_kind(tcp.flags_of(packet.data, packet.header_len))
-            connection.timeout_s = self._timeout(settings.TCP_TIMEOUTS[state])
+            connection.timeout_s = self.timeout(settings.TCP_TIMEOUTS[state])
             if state == TcpState.ESTABLISHED:
-                connection.timeout_s = self._timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
+                connection.timeout_s = self.timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
                 return bool(self._sysctl.get(settings.TCP_LOOSE, 1))
+            connection.client = tcp_window.Side(packet.data, packet.header_len)
             return True
-        connection.timeout_s = self._timeout(
-            _DATAGRAM_TIMEOUTS.get(proto, settings.GENERIC_TIMEOUT)
-        )
+        connection.timeout_s = self.timeout(_DATAGRAM_TIMEOUTS.get(proto, settings.GENERIC_TIMEOUT))
         return proto != ICMP or connection.original.dport >> 8 in icmpv4.QUERY_REPLY
 
     @staticmethod
@@ -379,7 +411,7 @@ class ConntrackTable:
             ):
                 connection.status |= ASSURED
                 name = settings.UDP_STREAM_TIMEOUT
-            connection.timeout_s = self._timeout(name)
+            connection.timeout_s = self.timeout(name)
         if connection.status & CONFIRMED:
             connection.expire_at = now + connection.timeout_s
             self._arm(connection.expire_at)
@@ -405,8 +437,17 @@ class ConntrackTable:
             if not is_reply:
                 connection.last_end = segment_end(packet)
                 return None
+            client = connection.client
+            if client is not None and (
+                old != TcpState.SYN_RECV or (client.first + 1) & 0xFFFFFFFF != connection.last_end
+            ):
+                # Not just a repeated handshake: the windows are unknown.
+                connection.client = None
             old, new = TcpState.SYN_SENT, TcpState.SYN_RECV
             connection.closing = False
+        verdict = _check_window(connection, packet, reply, kind, old)
+        if verdict and not self._sysctl.get(settings.TCP_BE_LIBERAL):
+            return None if verdict == tcp_window.IGNORED else False
         if kind == Segment.RST and not connection.status & SEEN_REPLY:
             # Refused, or aborted before any reply: nothing is left to track.
             connection.tcp_state = TcpState.CLOSE
@@ -416,10 +457,10 @@ class ConntrackTable:
         if new == TcpState.FIN_WAIT and old != new:
             connection.closing = True
         connection.tcp_state = new
-        connection.timeout_s = self._timeout(settings.TCP_TIMEOUTS[new])
+        connection.timeout_s = self.timeout(settings.TCP_TIMEOUTS[new])
         if new == TcpState.ESTABLISHED:
             if not connection.status & SEEN_REPLY:
-                connection.timeout_s = self._timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
+                connection.timeout_s = self.timeout(settings.TCP_UNACKNOWLEDGED_TIMEOUT)
             elif old in (TcpState.SYN_RECV, TcpState.ESTABLISHED):
                 connection.status |= ASSURED
         if reply:

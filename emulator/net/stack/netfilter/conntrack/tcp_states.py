@@ -6,8 +6,7 @@ after a segment of that kind from the original (0) or the reply (1) direction.  
 that the segment is let through and changes nothing, ``INVALID`` that it belongs to no connection.
 States and table are those of net/netfilter/nf_conntrack_proto_tcp.c.
 
-Sequence numbers are not checked against the windows, as with nf_conntrack_tcp_be_liberal=1:
-segments are not forged inside an emulator, and the flow cache may bypass this table.
+``tcp_window.py`` checks the sequence numbers.
 """
 
 from __future__ import annotations
