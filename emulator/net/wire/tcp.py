@@ -196,14 +196,19 @@ def other_fields(data: bytes, at: int) -> tuple[int, int, int]:
     return offset & 0xF, window, urgent
 
 
-def with_lower_mss(data: bytes, at: int, mss: int) -> bytes:
-    """Lower the MSS option to ``mss`` and adjust the checksum; a smaller one, or none, is kept."""
+def mss_of(data: bytes, at: int) -> int | None:
+    """Return the value of the MSS option, or None without a valid one."""
     position = _find_option(data, at, OPT_MSS)
     end = min(at + header_length(data, at), len(data))
     if position is None or position + 4 > end or data[position + 1] != 4:
-        return data
-    old = int.from_bytes(data[position + 2 : position + 4], "big")
-    if old <= mss:
+        return None
+    return int.from_bytes(data[position + 2 : position + 4], "big")
+
+
+def with_lower_mss(data: bytes, at: int, mss: int) -> bytes:
+    """Lower the MSS option to ``mss`` and adjust the checksum; a smaller one, or none, is kept."""
+    position, old = _find_option(data, at, OPT_MSS), mss_of(data, at)
+    if position is None or old is None or old <= mss:
         return data
     # A value at an odd offset is in the sum with its bytes swapped.
     shift = 8 * ((position - at) & 1)

@@ -23,12 +23,14 @@ from podwire.emulator.net.stack.netfilter.matches.routes import (
 )
 from podwire.emulator.net.stack.netfilter.matches.sctp import SCTP, SctpMatch
 from podwire.emulator.net.stack.netfilter.matches.state import ConntrackMatch, StateMatch
+from podwire.emulator.net.stack.netfilter.matches.tcpmss import TcpmssMatch
 from podwire.emulator.net.stack.netfilter.matches.transport import (
     IcmpMatch,
     MultiportMatch,
     TcpMatch,
     UdpMatch,
 )
+from podwire.emulator.net.stack.netfilter.targets.checksum import ChecksumTarget
 from podwire.emulator.net.stack.netfilter.targets.nat import (
     DnatTarget,
     MasqueradeTarget,
@@ -70,6 +72,7 @@ MATCHES: Final[dict[str, type[Match]]] = {
         StateMatch,
         StatisticMatch,
         TcpMatch,
+        TcpmssMatch,
         UdpMatch,
     )
 }
@@ -77,6 +80,7 @@ MATCHES: Final[dict[str, type[Match]]] = {
 TARGETS: Final[dict[str, type[Target]]] = {
     target.name: target
     for target in (
+        ChecksumTarget,
         ConnmarkTarget,
         CtTarget,
         DnatTarget,
@@ -91,6 +95,22 @@ TARGETS: Final[dict[str, type[Target]]] = {
         TraceTarget,
     )
 }
+
+# The other IPv4 extensions of iptables 1.8.
+OTHER_MATCHES: Final = (
+    *("ah", "bpf", "cgroup", "cluster", "connbytes", "connlabel"),
+    *("connlimit", "cpu", "dccp", "devgroup", "dscp", "ecn"),
+    *("esp", "hashlimit", "helper", "ipcomp", "iprange", "ipvs"),
+    *("length", "mac", "nfacct", "osf", "pkttype", "policy"),
+    *("quota", "rateest", "realm", "socket", "string", "time"),
+    *("tos", "ttl", "u32"),
+)
+OTHER_TARGETS: Final = (
+    *("AUDIT", "CLASSIFY", "CLUSTERIP", "CONNSECMARK", "DSCP", "ECN"),
+    *("HMARK", "IDLETIMER", "LED", "NETMAP", "NFLOG", "NFQUEUE"),
+    *("QUEUE", "RATEEST", "SECMARK", "SET", "SYNPROXY", "TCPOPTSTRIP"),
+    *("TEE", "TOS", "TPROXY", "TTL", "ULOG"),
+)
 
 # Loaded by -p alone when one of their options follows.
 PROTOCOL_MATCHES: Final[dict[int, type[Match]]] = {

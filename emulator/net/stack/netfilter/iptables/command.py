@@ -17,6 +17,8 @@ from podwire.emulator.net.stack.netfilter.iptables.lexer import (
 )
 from podwire.emulator.net.stack.netfilter.registry import (
     MATCHES,
+    OTHER_MATCHES,
+    OTHER_TARGETS,
     PROTOCOL_MATCHES,
     STANDARD_VERDICTS,
     TARGETS,
@@ -325,6 +327,8 @@ class CommandParser:
                 self._take_jump(value, goto=letter == "g")
             case "m":
                 match = MATCHES.get(value)
+                if match is None and value in OTHER_MATCHES:
+                    raise ParameterError(f"the match {value} is not emulated")
                 if match is None:
                     raise ParameterError(
                         f"Couldn't load match `{value}':No such file or directory\n"
@@ -376,6 +380,8 @@ class CommandParser:
         self._goto = goto
         if not goto and name in TARGETS:
             self.target = Loaded(TARGETS[name])
+        elif not goto and name in OTHER_TARGETS:
+            raise ParameterError(f"the target {name} is not emulated")
 
     def _take_counters(self, value: str) -> None:
         packets_text, comma, octets_text = value.partition(",")
