@@ -384,7 +384,8 @@ class IpPath(ABC):
             route = self._route_output(packet)
             drop = self._rejection(packet, route)
             if drop is not None:
-                return self._fail(packet, drop, send_icmp=False)
+                # The socket has a route, so TCP takes this for a loss and retransmits.
+                return self._fail(packet, drop._replace(icmp=None), send_icmp=False)
             assert route is not None
             out = self._out_device(route)
         if packet.trace is not None:
