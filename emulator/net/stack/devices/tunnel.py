@@ -118,6 +118,7 @@ class Vxlan(Device):
     def _xmit(self, skb: Skb) -> Drop | None:
         entry = self.fdb.entries.get(skb.dst) or self.fdb.entries.get(ZERO_MAC)
         if entry is None:
+            self.tx.add(-1, -skb.length)  # counted as dropped only
             return Drop(
                 DropReason.FDB_MISS,
                 f"bridge fdb of {self.name}: no entry for {format_mac(skb.dst)}",

@@ -10,7 +10,8 @@ from podwire.emulator.net.stack.ip.fib import RouteType
 from podwire.emulator.net.stack.netfilter.conntrack.command import render_connection
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.show.snmp import render_snmp
-from podwire.emulator.net.stack.sock.tcp import TcpConnection
+from podwire.emulator.net.stack.sock.table import SocketInfo
+from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.sock.udp import UdpSocket
 
@@ -18,13 +19,21 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from podwire.emulator.net.stack.netns import NetNs
-    from podwire.emulator.net.stack.sock.table import SocketInfo
 
 _TIMER_CODES: Final = {"on": 1, "keepalive": 2, "timewait": 3, "persist": 4}
 _SOCKET_HEADER: Final = (
     "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout "
     "inode"
 )
+
+
+def all_sockets(ns: NetNs) -> list[SocketInfo]:
+    """Return the kernel's VXLAN sockets and those of programs."""
+    tunnels = [
+        SocketInfo("udp", TcpInfo(State.CLOSED, 0, 0, Endpoint(0, port), Endpoint(0, 0), 0, 0.0, 0))
+        for port in sorted({port for (port, _), device in ns.vteps.items() if device.up})
+    ]
+    return [*tunnels, *ns.sockets.sockets()]
 
 
 def is_orphan(info: SocketInfo) -> bool:
@@ -123,7 +132,7 @@ def _socket_columns(info: SocketInfo, now: float) -> str:
 def _tcp(ns: NetNs) -> str:
     now = ns.kernel.clock()
     infos = [
-        info for info in ns.sockets.sockets() if info.proto == "tcp" and info.tcp.local.ip <= IP_MAX
+        info for info in all_sockets(ns) if info.proto == "tcp" and info.tcp.local.ip <= IP_MAX
     ]
     lines = [f"{slot:4d}: {_socket_columns(info, now)}" for slot, info in enumerate(infos)]
     return _padded([_SOCKET_HEADER, *lines], 149)
@@ -131,7 +140,7 @@ def _tcp(ns: NetNs) -> str:
 
 def _udp(ns: NetNs) -> str:
     lines = [f" {_SOCKET_HEADER} ref pointer drops"]
-    for slot, info in enumerate(ns.sockets.sockets()):
+    for slot, info in enumerate(all_sockets(ns)):
         if isinstance(info.socket, UdpSocket) and info.tcp.local.ip <= IP_MAX:
             # An open socket has two references; Linux hides its address (kptr_restrict).
             lines.append(f"{slot:5d}: {_socket_columns(info, 0.0)} 2 {0:016x} {info.socket.drops}")
@@ -141,7 +150,7 @@ def _udp(ns: NetNs) -> str:
 def socket_counts(ns: NetNs) -> dict[str, int]:
     """Count sockets: ``used``, ``udp``, ``tcp`` (without TIME_WAIT), ``orphan`` and ``tw``."""
     counts = dict.fromkeys(("used", "udp", "tcp", "orphan", "tw"), 0)
-    for info in ns.sockets.sockets():
+    for info in all_sockets(ns):
         if info.tcp.state is State.TIME_WAIT:
             counts["tw"] += 1
         else:

@@ -62,10 +62,10 @@ def render_ss(
         row = [proto, _SS_STATES[tcp.state], str(tcp.receive_queue), str(tcp.send_queue)]
         for end in (tcp.local, tcp.remote):
             name = services.get((proto, end.port)) if services else None
-            row += [
-                "[::1]" if end.ip == LOOPBACK6 else format_ip(end.ip),
-                name or str(end.port or "*"),
-            ]
+            host = format_ip(end.ip)
+            if tcp.local.ip == LOOPBACK6:
+                host = "[::1]" if end.ip else "[::]"
+            row += [host, name or str(end.port or "*")]
         rows.append([*row, details[number] if details else ""])
     width = [
         max((len(row[column].partition("\n")[0]) for row in rows), default=0) for column in range(9)

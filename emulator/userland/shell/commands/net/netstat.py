@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import IP_MAX, format_ip
-from podwire.emulator.net.stack.show.proc_net import inode_of, timer_of, uid_of
+from podwire.emulator.net.stack.show.proc_net import all_sockets, inode_of, timer_of, uid_of
 from podwire.emulator.net.stack.sock.render import NETSTAT_STATES
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.userland.shell.commands.net.route import print_routes
@@ -77,7 +77,7 @@ def _sockets(ctx: ShellContext, flags: set[str]) -> Iterator[str]:
         return f"{hosts.get(host, host)[:room]}:{port}".ljust(_ADDRESS_WIDTH)
 
     protocols = protocols_of(flags) or {"tcp", "udp"}
-    for info in sorted(ctx.ns.sockets.sockets(), key=lambda info: info.proto):
+    for info in sorted(all_sockets(ctx.ns), key=lambda info: info.proto):
         proto, tcp = info.proto, info.tcp
         is_server = tcp.state in (State.LISTEN, State.CLOSED)
         if proto not in protocols or ("a" not in flags and is_server != ("l" in flags)):

@@ -6,7 +6,13 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.addr import IP_MAX
-from podwire.emulator.net.stack.show.proc_net import inode_of, socket_counts, timer_of, uid_of
+from podwire.emulator.net.stack.show.proc_net import (
+    all_sockets,
+    inode_of,
+    socket_counts,
+    timer_of,
+    uid_of,
+)
 from podwire.emulator.net.stack.sock.congestion import INITIAL_SSTHRESH
 from podwire.emulator.net.stack.sock.render import render_ss
 from podwire.emulator.net.stack.sock.tcp import TcpConnection
@@ -60,7 +66,7 @@ async def ss(ctx: ShellContext, argv: list[str]) -> int:
     infos, details = [], []
     # Emulated programs have no descriptors, so their sockets are numbered in order.
     opened: Counter[int] = Counter()
-    for info in ctx.ns.sockets.sockets():
+    for info in all_sockets(ctx.ns):
         users = ""
         if "p" in flags and (owner := visible_owner(ctx, info)) is not None:
             descriptor = _FIRST_DESCRIPTOR + opened[owner.pid]
@@ -141,7 +147,7 @@ def _summary(ctx: ShellContext) -> str:
     tcp, udp, waiting = counts["tcp"], counts["udp"], counts["tw"]
     established = sum(
         info.proto == "tcp" and info.tcp.state in (State.ESTABLISHED, State.CLOSE_WAIT)
-        for info in ctx.ns.sockets.sockets()
+        for info in all_sockets(ctx.ns)
     )
     return (
         f"Total: {counts['used']}\n"
