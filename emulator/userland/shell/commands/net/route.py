@@ -97,19 +97,24 @@ def print_routes(ctx: ShellContext, *, numeric: bool, of_netstat: bool) -> None:
         f"Destination     Gateway         Genmask         Flags {columns} Iface\n",
     ]
     for each in ctx.ns.routes():
-        flags = "U" if each.type is RouteType.UNICAST else "!"
-        flags += "G" if each.gateway is not None else ""
+        hop = each.nexthops[0] if each.nexthops else each
+        rejects = each.type in (RouteType.UNREACHABLE, RouteType.PROHIBIT)
+        flags = "!" if rejects else "U"
+        flags += "G" if hop.gateway is not None else ""
         flags += "H" if each.dst.length == 32 else ""
-        target, gateway = format_ip(each.dst.network), format_ip(each.gateway or 0)
+        target, gateway = format_ip(each.dst.network), format_ip(hop.gateway or 0)
         if not numeric:
             target = "default" if not each.dst.length else target
-            gateway = "*" if each.gateway is None and ctx.style == "busybox" else gateway
-        numbers = f"{each.metric:<6d} {0:<2d} {0:>7d}"
+            gateway = "*" if hop.gateway is None and ctx.style == "busybox" else gateway
+        dev, unset = hop.dev or "*", "0"
+        if rejects and ctx.style != "busybox":
+            gateway = dev = unset = "-"
+        numbers = f"{each.metric:<6d} {unset:<2} {0:>7d}"
         if of_netstat:
-            numbers = f"{0:>5d} {0:<6d} {0:>5d}"
+            numbers = f"{unset:>5} {unset:<6} {unset:>5}"
         mask = format_ip(mask_of(each.dst.length))
         start = f"{target:<15} {gateway:<15} {mask:<15} {flags:<5}"
-        lines.append(f"{start} {numbers} {each.dev or '*'}\n")
+        lines.append(f"{start} {numbers} {dev}\n")
     ctx.out("".join(lines))
 
 

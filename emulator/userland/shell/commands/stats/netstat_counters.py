@@ -71,7 +71,8 @@ def statistics(ns: NetNs, protocols: set[str]) -> Iterator[str]:
             if key in _HEADINGS:
                 yield f"    {_HEADINGS[key]}"
             if count or key in _ALWAYS:
-                plain = f"    {name}: {{}}" if group == "IcmpMsg" else f"{name}: {{}}"
+                is_nested = group == "IcmpMsg" and not protocols
+                plain = f"    {name}: {{}}" if is_nested else f"{name}: {{}}"
                 yield f"    {_ALWAYS.get(key) or _UNLESS_ZERO.get(key, plain)}".format(count)
 
 
