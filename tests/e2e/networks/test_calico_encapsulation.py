@@ -153,7 +153,7 @@ def test_the_tunnel_takes_20_bytes_of_the_path_and_senders_learn_it(
     sizes = ("1412", "1413", "4000")
     for size in sizes:
         ping = ("exec", "asks", "--", "ping", "-c", "1", "-W", "2", "-s", size, addresses["far"])
-        assert "1 packets received" in cluster.kubectl(*ping).out
+        assert "1 received" in cluster.kubectl(*ping).out
     # The inner TTL is counted before the packet enters the tunnel: two routers on the way.
     ping = ("exec", "asks", "--", "ping", "-c", "1", "-W", "2", addresses["far"])
     assert "ttl=62" in cluster.kubectl(*ping).out
@@ -192,7 +192,7 @@ def test_the_carrier_on_loopback_holds_whole_ip_in_ip_packets(
     hosts = (cluster.underlay("a"), cluster.underlay("c"))
     with running(cluster, on_loopback(cluster, path, hosts, 8473), "listening on"):
         ping = ("exec", "asks", "--", "ping", "-c", "2", "-i", "0.2", addresses["far"])
-        assert "2 packets received" in cluster.kubectl(*ping).out
+        assert "2 received" in cluster.kubectl(*ping).out
         wait_for("tcpdump has them", lambda: len(datagrams(path)) >= 4)
     carried = [ipv4.Ipv4.parse(data) for data in datagrams(path)]
     tunnelled = [header for header in carried if header.proto == 4]

@@ -261,7 +261,7 @@ def test_a_pod_cannot_speak_in_another_s_name(cluster: Calico, pods: dict[str, s
     assert "100% packet loss" in (
         cluster.kubectl(*ping, "-I", pods["friend"], pods["web-c"], check=False).out
     )
-    assert "1 packets received" in cluster.kubectl(*ping, "-I", pods["foe"], pods["web-c"]).out
+    assert "1 received" in cluster.kubectl(*ping, "-I", pods["foe"], pods["web-c"]).out
     raw = cluster.node("a", "iptables", "-t", "raw", "-nvL", "cali-PREROUTING").out
     dropped = next(line for line in raw.splitlines() if " DROP " in line and "rpfilter" in line)
     assert int(dropped.split()[0]) >= 1
@@ -330,7 +330,7 @@ def test_icmp_and_accounts_are_told_apart(
 ) -> None:
     def pings(who: str) -> bool:
         ping = ("exec", who, "--", "ping", "-c", "1", "-W", "1", pods["web-c"])
-        return "1 packets received" in cluster.kubectl(*ping, check=False).out
+        return "1 received" in cluster.kubectl(*ping, check=False).out
 
     def allow(**rule: Any) -> None:
         spec = {"selector": "app == 'web'", "ingress": [{"action": "Allow", **rule}]}

@@ -192,6 +192,13 @@ COMMANDS: Final = {
     "telnet": "net.telnet",
 }
 
+# BusyBox images that have iproute2's ip or iputils' ping in place of the applet.
+_FULL_VERSIONS: Final = {
+    "agnhost": ("ip",),
+    "netshoot": ("ip", "ping"),
+    "network-multitool": ("ip", "ping"),
+}
+
 
 class Commands:
     """The commands of a node or image, by name.
@@ -204,14 +211,20 @@ class Commands:
         is_available: Callable[[Command], bool],
         extra: Mapping[str, Command] | None = None,
         installed: set[str] | None = None,
+        full_versions: Iterable[str] = (),
     ) -> None:
         """``is_available`` selects from the table; ``extra`` commands override those there.
 
-        ``installed`` are names that were added later.
+        ``installed`` are names that were added later; ``full_versions`` replace BusyBox applets.
         """
         self._is_available = is_available
         self._extra = extra or {}
         self._installed = set[str]() if installed is None else installed
+        self._full_versions = frozenset(full_versions)
+
+    def has_full_version(self, name: str) -> bool:
+        """True if a package has replaced the BusyBox applet of this name."""
+        return name in self._full_versions or name in self._installed
 
     def install(self, names: Iterable[str]) -> None:
         """Make commands of the table available."""
@@ -243,4 +256,7 @@ def image_commands(
 ) -> Commands:
     """The commands of an image; ``words`` are its style and name, as in ``Command.in_images``."""
     wanted = frozenset(words)
-    return Commands(lambda command: not wanted.isdisjoint(command.in_images), extra, installed)
+    full = [name for word in wanted for name in _FULL_VERSIONS.get(word, ())]
+    return Commands(
+        lambda command: not wanted.isdisjoint(command.in_images), extra, installed, full
+    )

@@ -22,6 +22,7 @@ from podwire.emulator.userland.shell.commands.ip.neighbour import neighbour
 from podwire.emulator.userland.shell.commands.ip.route import route
 from podwire.emulator.userland.shell.commands.ip.rule import rule
 from podwire.emulator.userland.shell.commands.ip.tunnel import tunnel
+from podwire.emulator.userland.shell.commands.system.busybox import with_style_of
 from podwire.emulator.userland.shell.context import Command, ShellContext
 from podwire.emulator.userland.shell.run import run_command
 
@@ -96,7 +97,7 @@ _OPTIONS = (
 _FAMILIES = {"4": "inet", "6": "inet6", "0": "link"}
 
 
-def parse_options(argv: list[str]) -> Options:
+def parse_options(argv: list[str], *, busybox: bool = False) -> Options:
     """Parse the options before the object; raises CommandError for an unknown one."""
     options = Options()
     words = list(argv[1:])
@@ -104,6 +105,8 @@ def parse_options(argv: list[str]) -> Options:
         word = words.pop(0).lstrip("-")
         start, _, value = word.partition("=")
         name = next((each for each in _OPTIONS if start and each.startswith(start)), "")
+        if busybox and name not in ("family", "oneline", *_FAMILIES):
+            raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
         match name, value:
             case "color", "never":
                 pass  # the default
@@ -139,22 +142,25 @@ def _check_options(request: Request, obj: str) -> None:
         raise not_emulated("IPv6")
     if options.timestamp and obj != "monitor":
         raise not_emulated(f'-timestamp for "ip {obj}"')
-    if options.brief and obj in ("neighbour", "neighbor", "monitor"):
+    if options.brief and obj == "monitor":
         raise not_emulated(f'-brief for "ip {obj}"')
-    if request.ctx.style == "busybox" and options.json:
+    if request.ctx.style == "busybox" and obj in ("netns", "monitor", "help"):
         raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
 
 
 async def ip(ctx: ShellContext, argv: list[str]) -> int:
     """Run a command of one object."""
+    shell, ctx = ctx, with_style_of(ctx, "ip")
     try:
-        options = parse_options(argv)
+        options = parse_options(argv, busybox=ctx.style == "busybox")
         if not options.words:
             ctx.err(COMMAND.usage_for(ctx))
             return 1 if ctx.style == "busybox" else 255
         ns = _find_netns(ctx, options.netns) if options.netns else ctx.ns
         name = options.words[0]
         found = next((each for each in _OBJECTS if each.startswith(name)), "")
+        if not found and ctx.style == "busybox":
+            raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
         if not found and is_verb(name, *_OTHER_OBJECTS):
             raise not_emulated(f'"ip {name}"')
         if not found:
@@ -177,7 +183,7 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
             case "tunnel":
                 tunnel(request)
             case "netns":
-                return await _netns(request)
+                return await _netns(request._replace(ctx=shell))
             case "rule":
                 rule(request)
             case _:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.addr import format_ip, format_mac
 from podwire.emulator.net.stack.records import NeighState
 from podwire.emulator.net.stack.show.neigh import render_ip_neigh
 from podwire.emulator.userland.shell.commands.ip import json_output
@@ -54,10 +55,14 @@ def neighbour(request: Request) -> None:
             dev, entries = "", entries[:1]
             if not entries:
                 raise UsageError("RTNETLINK answers: No such file or directory")
+        if request.options.json and request.options.brief:
+            raise not_emulated("-json with -brief for neighbours")
         if request.options.json:
             print_json(
                 request, (json_output.neighbour(each, hide_dev=bool(dev)) for each in entries)
             )
+        elif request.options.brief:
+            request.ctx.out("".join(_brief(each, hide_dev=bool(dev)) for each in entries))
         else:
             request.ctx.out(render_ip_neigh(entries, dev=dev, everything=True))
     elif is_verb(verb, "flush"):
@@ -69,6 +74,11 @@ def neighbour(request: Request) -> None:
         _change(request)
     else:
         raise unknown_verb(request, "neighbour")
+
+
+def _brief(entry: NeighInfo, *, hide_dev: bool) -> str:
+    dev = "" if hide_dev else f"{entry.dev:<16} "
+    return f"{format_ip(entry.ip):<39} {dev}{'' if entry.mac is None else format_mac(entry.mac)}\n"
 
 
 def _parse(request: Request, *keywords: str) -> tuple[dict[str, str], list[str]]:

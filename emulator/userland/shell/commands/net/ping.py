@@ -17,6 +17,7 @@ from podwire.emulator.net.stack.packet import ICMP, Packet
 from podwire.emulator.net.stack.sock.errors import PacketTooLongError
 from podwire.emulator.net.wire import icmpv4
 from podwire.emulator.userland.shell.commands.net.probes import require_route_through
+from podwire.emulator.userland.shell.commands.system.busybox import with_style_of
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
@@ -252,6 +253,7 @@ def format_ms(value: float) -> str:
 
 async def ping(ctx: ShellContext, argv: list[str]) -> int:
     """Return 0 after any reply, 1 without a reply, 2 for other errors."""
+    ctx = with_style_of(ctx, "ping")
     busybox = ctx.style == "busybox"
     try:
         options = parse_options(argv)
