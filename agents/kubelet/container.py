@@ -357,6 +357,7 @@ class Container:
             uid=int(self.spec.security.get("runAsUser") or 0),
             groups=(int(self.spec.security.get("runAsGroup") or 0), *groups_of(self.spec)),
             warn=self.warn if self.spec.security.get("privileged") else None,
+            may_set_sysctls=bool(self.spec.security.get("privileged")),
         )
 
     def can_execute(self, word: str) -> bool:

@@ -82,10 +82,14 @@ def credentials_of(spec: ContainerSpec) -> Credentials:
         for key in ("add", "drop")
     )
 
+    def is_granted(name: str) -> bool:
+        return bool(security.get("privileged") or added & {name, "ALL"})
+
     def has(name: str) -> bool:
-        if security.get("privileged") or added & {name, "ALL"}:
+        """For a capability that root has by default."""
+        if is_granted(name):
             return True
         return not security.get("runAsUser") and not dropped & {name, "ALL"}
 
     groups = (int(security.get("runAsGroup") or 0), *groups_of(spec))
-    return Credentials(has("NET_BIND_SERVICE"), has("NET_RAW"), groups)
+    return Credentials(has("NET_BIND_SERVICE"), has("NET_RAW"), groups, is_granted("NET_ADMIN"))

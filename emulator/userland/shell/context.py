@@ -224,6 +224,8 @@ class ShellContext:
     # Of a privileged container: records an Event for a sysctl that is not emulated, which is then
     # no error, so that init containers succeed.
     warn: Callable[[str], None] | None = None
+    # False in a container that is not privileged, where /proc/sys is mounted read-only.
+    may_set_sysctls: bool = True
     # The shell that runs, the path by which it was called, its script, if that is a file, and the
     # line of the command.
     shell: str = "sh"

@@ -23,15 +23,21 @@ _PARENTS: Final = {"/proc": ("net", "sys"), "/sys": ("class",), "/sys/class": ("
 
 
 def with_net_files(
-    files: Files, ns: NetNs, clock: Callable[[], float], warn: Callable[[str], None] | None
+    files: Files,
+    ns: NetNs,
+    clock: Callable[[], float],
+    warn: Callable[[str], None] | None,
+    may_set_sysctls: bool,
 ) -> Files:
     """Return ``files`` as a command in ``ns`` sees them; ``clock`` returns Unix seconds.
 
-    ``warn`` is that of ``ShellContext``.
+    ``warn`` and ``may_set_sysctls`` are those of ``ShellContext``.
     """
     if isinstance(files, NetFiles):
-        return files if files.ns is ns else NetFiles(files.below, ns, clock, warn)
-    return NetFiles(files, ns, clock, warn)
+        if files.ns is ns:
+            return files
+        files = files.below
+    return NetFiles(files, ns, clock, warn, may_set_sysctls)
 
 
 def _content(path: str, text: str | None) -> bytes:
@@ -43,19 +49,22 @@ def _content(path: str, text: str | None) -> bytes:
 class _SysctlFiles(MemoryFiles):
     """/proc/sys, where only the existing files can be written."""
 
-    def __init__(self, clock: Callable[[], float], sysctls: ProcSys) -> None:
+    def __init__(self, clock: Callable[[], float], sysctls: ProcSys, may_set: bool) -> None:
         super().__init__(clock, writable=())
         self._generated = self._sysctls = sysctls
+        self._may_set = may_set
 
     def write(self, path: str, data: bytes, *, append: bool = False) -> None:
         name = normalize(path)
         if name not in self._sysctls:
             raise file_error(errno.EISDIR if self.is_dir(name) else errno.ENOENT, path)
+        if not self._may_set:
+            raise file_error(errno.EROFS, path)
         if not self._sysctls.write(name, data):
             raise file_error(errno.EINVAL, path)
 
     def is_read_only(self, path: str) -> bool:
-        return normalize(path) not in self._sysctls
+        return not self._may_set or normalize(path) not in self._sysctls
 
 
 class NetFiles:
@@ -67,17 +76,19 @@ class NetFiles:
         ns: NetNs,
         clock: Callable[[], float],
         warn: Callable[[str], None] | None,
+        may_set_sysctls: bool,
     ) -> None:
         self.below = below
         self.ns = ns
         self._clock = clock
         self._warn = warn
+        self._may_set_sysctls = may_set_sysctls
 
     def _at(self, path: str) -> Files:
         """Return the file system that has a path."""
         name = normalize(path)
         if f"{name}/".startswith(_PROC_SYS):
-            return _SysctlFiles(self._clock, ProcSys(self.ns, self._warn))
+            return _SysctlFiles(self._clock, ProcSys(self.ns, self._warn), self._may_set_sysctls)
         if f"{name}/".startswith((_PROC, _SYS)) or (
             name in _PARENTS and not self.below.is_dir(name)
         ):

@@ -21,6 +21,10 @@ if TYPE_CHECKING:
 
 # Their errors begin with the path by which they were called.
 _SHELLS: Final = ("sh", "ash", "bash")
+# Tools that may need CAP_NET_ADMIN, by their name up to the first dash.
+_ADMIN_TOOLS: Final = frozenset(
+    ("arp", "brctl", "bridge", "conntrack", "ifconfig", "ipset", "iptables", "nft", "route")
+)
 EXIT_NOT_FOUND: Final = 127
 EXIT_SIGINT: Final = 128 + 2
 EXIT_SIGPIPE: Final = 128 + 13
@@ -73,9 +77,11 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
     if command is None:
         ctx.complain(f"{argv[0]}: not found")
         return EXIT_NOT_FOUND
+    if name.partition("-")[0] in _ADMIN_TOOLS and (status := _deny(ctx, name, argv[1:])):
+        return status
     if name in _SHELLS:
         ctx = replace(ctx, shell_path=argv[0])
-    ctx.files = with_net_files(ctx.files, ctx.ns, ctx.clock.time, ctx.warn)
+    ctx.files = with_net_files(ctx.files, ctx.ns, ctx.clock.time, ctx.warn, ctx.may_set_sysctls)
     token = CURRENT_OWNER.set(_owner(ctx, name))
     try:
         work = command.run(ctx, [name, *argv[1:]])
@@ -96,6 +102,19 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
         with contextlib.suppress(ValueError):
             CURRENT_OWNER.reset(token)
     return status
+
+
+def _deny(ctx: ShellContext, name: str, words: Sequence[str]) -> int:
+    """Report that a command lacks CAP_NET_ADMIN and return its exit status; 0 if it may run."""
+    if ctx.network.credentials.may_configure_network:
+        return 0
+    from podwire.emulator.userland.shell.commands.net.privileges import denial
+
+    found = denial(name, words, is_busybox=ctx.style == "busybox")
+    if found is None:
+        return 0
+    ctx.err(f"{found[0]}\n")
+    return found[1]
 
 
 def _owner(ctx: ShellContext, name: str) -> Owner:

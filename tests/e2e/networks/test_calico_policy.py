@@ -45,6 +45,8 @@ def cluster(home: Path) -> Iterator[Calico]:
 @pytest.fixture(scope="module")
 def pods(cluster: Calico) -> dict[str, str]:
     """Servers on both nodes; those who ask are on a, one in another namespace."""
+    foe = pod("foe", "a", NETSHOOT, labels={"run": "foe"})
+    foe["spec"]["containers"][0]["securityContext"] = {"capabilities": {"add": ["NET_ADMIN"]}}
     team = {"apiVersion": "v1", "kind": "Namespace"}
     cluster.apply({**team, "metadata": {"name": "ops", "labels": {"team": "ops"}}})
     web = {"app": "web"}
@@ -52,7 +54,7 @@ def pods(cluster: Calico) -> dict[str, str]:
         pod("web-a", "a", labels=web),
         pod("web-c", "c", labels=web),
         pod("friend", "a", NETSHOOT, labels={"run": "friend"}),
-        pod("foe", "a", NETSHOOT, labels={"run": "foe"}),
+        foe,
     )
     made |= cluster.pods(pod("admin", "a", NETSHOOT, namespace="ops"), namespace="ops")
     for name in ("web-a", "web-c"):

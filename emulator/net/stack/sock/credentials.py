@@ -10,11 +10,12 @@ if TYPE_CHECKING:
 
 
 class Credentials(NamedTuple):
-    """CAP_NET_BIND_SERVICE, CAP_NET_RAW, and the groups of a program."""
+    """CAP_NET_BIND_SERVICE, CAP_NET_RAW, the groups and CAP_NET_ADMIN of a program."""
 
     may_bind_low_ports: bool
     may_open_raw_sockets: bool
     groups: tuple[int, ...]
+    may_configure_network: bool = True
 
 
 ROOT_CREDENTIALS: Final = Credentials(True, True, (0,))

@@ -148,6 +148,17 @@ def _check_options(request: Request, obj: str) -> None:
         raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
 
 
+def _check_privilege(request: Request, obj: str) -> None:
+    """Changes need CAP_NET_ADMIN."""
+    is_reading = is_verb(request.verb, "show", "list", "lst", "get", "help", "identify")
+    # For links, ``s`` abbreviates ``set``.
+    if (is_reading and (obj, request.verb) != ("link", "s")) or obj in ("monitor", "help"):
+        return
+    if not request.ctx.network.credentials.may_configure_network:
+        prefix = "ip: " if request.ctx.style == "busybox" else ""
+        raise CommandError(f"{prefix}RTNETLINK answers: Operation not permitted", 2)
+
+
 async def ip(ctx: ShellContext, argv: list[str]) -> int:
     """Run a command of one object."""
     shell, ctx = ctx, with_style_of(ctx, "ip")
@@ -169,6 +180,7 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
         verb = rest[0] if rest else "show"
         request = Request(ctx, ns, options, verb, rest[1:])
         _check_options(request, found)
+        _check_privilege(request, found)
         match found:
             case "monitor":
                 return await monitor(request, rest)

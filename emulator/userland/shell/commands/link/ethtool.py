@@ -35,7 +35,7 @@ _ALIASES: Final = {
     "lro": "large-receive-offload",
     **_CHANGEABLE,
 }
-_NO_DRIVER, _NO_DEVICE, _NO_STATISTICS = 71, 75, 94
+_NO_DRIVER, _NO_DEVICE, _NOT_SET, _NO_STATISTICS = 71, 75, 92, 94
 
 
 async def ethtool(ctx: ShellContext, argv: list[str]) -> int:
@@ -126,6 +126,9 @@ def _change(ctx: ShellContext, device: Device, words: list[str]) -> int:
             raise not_emulated(f"switching {word} {value}")
         if name not in _FIXED:
             wanted[name] = value == "on"
+    if not ctx.network.credentials.may_configure_network:
+        ctx.err("netlink error: Operation not permitted\n")
+        return _NOT_SET
     before = {name: is_on(device, name) for name in _CHANGEABLE.values()}
     off = {name for name in before if not wanted.get(name, name not in device.features_off)}
     configure(device, qdisc_of(device), frozenset(off))

@@ -63,6 +63,8 @@ def _run(ctx: ShellContext, words: list[str]) -> None:
             ctx.out(_describe(each, with_name=device is None, statistics=statistics))
     elif device is None or not is_root:
         raise TcError('Error: "dev DEV" and "root" are required.')
+    elif not ctx.network.credentials.may_configure_network:
+        raise TcError("RTNETLINK answers: Operation not permitted", 2)
     elif verb == "delete":
         _delete(device, handle, words)
     else:

@@ -97,6 +97,10 @@ class _Run:
         name = sysctl_name(name)
         if not self._pattern.search(name):
             return
+        if not ctx.may_set_sysctls and ctx.files.exists(f"/proc/sys/{sysctl_path(name)}"):
+            if not may_fail:
+                self._reject_read_only(name)
+            return
         warnings: list[str] = []
         try:
             set_or_warn(ctx.ns, name, value, None if ctx.warn is None else warnings.append)
@@ -136,6 +140,13 @@ class _Run:
             self._fail(f'{verb} key "{name}": {error.strerror}')
         elif "e" not in self._args:
             self._fail(f"cannot stat /proc/sys/{sysctl_path(name)}: {error.strerror}")
+
+    def _reject_read_only(self, name: str) -> None:
+        if self._ctx.style == "busybox":
+            self._fail(f"error setting key '{name}': Read-only file system")
+        else:
+            self._fail(f'permission denied on key "{name}"')
+        self.status = 1
 
     def _fail(self, text: str) -> None:
         self._ctx.err(f"sysctl: {text}\n")
