@@ -191,7 +191,7 @@ class StackPing:
         seq: int,
         data: bytes = PING_PAYLOAD,
         *,
-        ttl: int = 64,
+        ttl: int = 0,
         dont_fragment: bool = True,
         split: bool = True,
     ) -> None:
@@ -400,7 +400,7 @@ class StackNetwork(AsyncioNetwork):
         *,
         seq: int = 1,
         data: bytes = PING_PAYLOAD,
-        ttl: int = 64,
+        ttl: int = 0,
         timeout: float = 1.0,
         dont_fragment: bool = True,
         source: str = "",

@@ -9,7 +9,7 @@ import struct
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.packet import IPIP, TCP
-from podwire.emulator.net.wire import ipv4, vxlan
+from podwire.emulator.net.wire import ipv4, udp, vxlan
 from podwire.emulator.net.wire.checksum import checksum, pseudo_header_sum
 
 if TYPE_CHECKING:
@@ -133,7 +133,11 @@ def outer_segments(data: bytes, gso_size: int) -> list[bytes]:
         total = start + len(inner)
         head = ipv4.with_total_length(header, total, (first + number) & 0xFFFF, 0)
         length = (total - header_len).to_bytes(2, "big")
-        out.append(b"".join((head, ports, length, prefix, inner)))
+        if prefix[0] or prefix[1]:  # a device with udpcsum
+            src, dst, sport, dport = struct.unpack("!IIHH", header[12:20] + ports)
+            out.append(head + udp.build(src, dst, sport, dport, prefix[2:] + inner))
+        else:
+            out.append(b"".join((head, ports, length, prefix, inner)))
     return out
 
 

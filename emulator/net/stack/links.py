@@ -229,6 +229,7 @@ class Links:
             ttl=ttl,
             ageing_s=_int(attrs, "ageing_s", AGEING_S),
         )
+        device.udp_checksum = bool(attrs.get("udp_checksum"))
         if lower:
             # vxlan_config_apply: the lower device's MTU less the headers.
             device.mtu = device.mtu_limit()
@@ -303,8 +304,12 @@ class Links:
             return
         if mac is not None:
             self._set_mac(device, mac)
-        if mtu is not None:
+        if mtu is not None and mtu != device.mtu:
             device.mtu = mtu
+            if isinstance(device, Bridge):
+                device.has_fixed_mtu = True
+            elif device.master is not None:
+                device.master.adjust_mtu()
         if txqlen is not None:
             device.txqlen = txqlen
         if new_name is not None and new_name != device.name:

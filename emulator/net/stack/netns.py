@@ -94,6 +94,7 @@ class NetNs:
         self.ip = Ipv4Path(self)
         self.netfilter = kernel.new_netfilter(self)
         self.sockets = kernel.new_sockets(self)
+        self.sockets.log = kernel.log.write_limited
         # Who takes what arrives: the sockets, unless real programs share the namespace with them.
         self.delivery: LocalDelivery = self.sockets
         self.devices = self.link_table.by_name
@@ -114,8 +115,8 @@ class NetNs:
         """Create a device; raises UsageError with the text of ``ip link add``.
 
         ``attrs``: veth ``peer peer_ns peer_mac``; vxlan ``vni local dev port learning srcport
-        remote ttl ageing_s``; ipip ``local remote``; underlay ``ip_map`` {ip: mac}, ``vxlan_port``;
-        all ``txqlen``.
+        remote ttl ageing_s udp_checksum``; ipip ``local remote``; underlay ``ip_map`` {ip: mac},
+        ``vxlan_port``; all ``txqlen``.
         """
         self.link_table.add(name, kind, mac, mtu, attrs)
 

@@ -64,6 +64,7 @@ class LinkInfo:
     tx_packets: int = 0
     tx_bytes: int = 0
     tx_dropped: int = 0
+    udp_checksum: bool = False
 
 
 @dataclass(frozen=True, slots=True)

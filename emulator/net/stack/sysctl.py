@@ -35,6 +35,7 @@ GLOBAL: Final = {
     "net.ipv4.tcp_keepalive_intvl": 75,
     "net.ipv4.tcp_keepalive_probes": 9,
     "net.ipv4.tcp_keepalive_time": 7200,
+    "net.ipv4.tcp_mtu_probing": 0,
     "net.ipv4.tcp_retries2": 15,
     "net.ipv4.tcp_syn_retries": 6,
     "net.ipv4.tcp_synack_retries": 5,
@@ -100,15 +101,11 @@ NEIGH: Final = {
     "unres_qlen": 101,
     "unres_qlen_bytes": 212992,
 }
-# Settings that can be read but not changed; those of devices by their last word.
+# Settings that can be read, but are neither listed nor writable; a device's by their last word.
 NOT_EMULATED: Final = frozenset(
     {
         "accept_source_route",
         "net.ipv4.conf.all.medium_id",
-        "net.ipv4.ip_default_ttl",
-        "net.ipv4.tcp_syncookies",
-        "secure_redirects",
-        "shared_media",
         "unres_qlen_bytes",
     }
 )
@@ -141,6 +138,12 @@ def _apply(sockets: SocketSettings, name: str, value: int) -> None:
         sockets.synack_retries = value
     elif name == "net.ipv4.tcp_tw_reuse":
         sockets.tw_reuse = value
+    elif name == "net.ipv4.ip_default_ttl":
+        sockets.default_ttl = value
+    elif name == "net.ipv4.tcp_mtu_probing":
+        sockets.mtu_probing = value
+    elif name == "net.ipv4.tcp_syncookies":
+        sockets.syncookies = value
 
 
 class Sysctl(dict[str, int]):
@@ -205,7 +208,7 @@ class Sysctl(dict[str, int]):
         return None
 
     def names(self, devices: Iterable[str]) -> list[str]:
-        """Every setting of a namespace with these devices, sorted."""
+        """Every emulated setting of a namespace with these devices, sorted."""
         every = dict.fromkeys((*self, *VECTORS, *GLOBAL))
         for prefix, known, special in (
             (_CONF, CONF, ("all", "default")),
@@ -213,7 +216,9 @@ class Sysctl(dict[str, int]):
         ):
             for dev in (*special, *devices):
                 every |= dict.fromkeys(f"{prefix}{dev}.{key}" for key in known)
-        return sorted(every)
+        return sorted(
+            name for name in every if NOT_EMULATED.isdisjoint((name, name.rpartition(".")[2]))
+        )
 
     def device_added(self, dev: str) -> None:
         """A device starts with the settings of ``default`` (inetdev_init)."""

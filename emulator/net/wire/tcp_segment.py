@@ -10,10 +10,10 @@ import struct
 from typing import Final, NamedTuple
 
 from podwire.emulator.net.wire.checksum import checksum
+from podwire.emulator.net.wire.ipv4 import DEFAULT_TTL
 from podwire.emulator.net.wire.tcp import ACK, FIN, PSH, RST, SYN, URG, Options
 from podwire.emulator.net.wire.tcp import PROTO as TCP_PROTO
 
-IP_TTL: Final = 64  # net.ipv4.ip_default_ttl
 SEQ_MASK: Final = 0xFFFFFFFF
 
 _TCP = struct.Struct("!HHIIBBHHH")
@@ -72,7 +72,9 @@ def parse_segment(data: bytes, offset: int, src: int, dst: int, gso_size: int) -
     return tuple.__new__(Segment, fields)
 
 
-def emit_packet(src: int, dst: int, sport: int, dport: int, ident: int, segment: Segment) -> bytes:
+def emit_packet(
+    src: int, dst: int, sport: int, dport: int, ident: int, segment: Segment, ttl: int = DEFAULT_TTL
+) -> bytes:
     """Return the whole IPv4 packet of a segment, DF set, checksums valid.
 
     In a super-segment the TCP checksum field is left 0: segmentation computes it for each segment.
@@ -82,7 +84,7 @@ def emit_packet(src: int, dst: int, sport: int, dport: int, ident: int, segment:
     length = 20 + len(tail) + len(payload)
     total = 20 + length
     # Numbers of 32 bits count as their halves would, for all sums are modulo 0xFFFF.
-    header_sum = 0x4500 + total + ident + 0x4000 + (IP_TTL << 8 | TCP_PROTO) + src + dst
+    header_sum = 0x4500 + total + ident + 0x4000 + (ttl << 8 | TCP_PROTO) + src + dst
     ip_checksum = (header_sum % 0xFFFF or 0xFFFF) ^ 0xFFFF
     doff = (5 + len(tail) // 4) << 4
     tcp_checksum = 0
@@ -91,7 +93,7 @@ def emit_packet(src: int, dst: int, sport: int, dport: int, ident: int, segment:
         initial = pseudo + sport + dport + seq + ack + (doff << 8 | flags) + window
         tcp_checksum = checksum(tail + payload if tail else payload, initial)
     header = _IP_TCP.pack(
-        0x45, 0, total, ident, 0x4000, IP_TTL, TCP_PROTO, ip_checksum, src, dst,
+        0x45, 0, total, ident, 0x4000, ttl, TCP_PROTO, ip_checksum, src, dst,
         sport, dport, seq, ack, doff, flags, window, tcp_checksum, 0,
     )  # fmt: skip
     return b"".join((header, tail, payload))

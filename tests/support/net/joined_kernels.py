@@ -133,7 +133,7 @@ class Segment:
         self.settle()
 
     def ping(
-        self, ns: NetNs, dst: str, *, size: int = 56, ttl: int = 64, df: bool = True
+        self, ns: NetNs, dst: str, *, size: int = 56, ttl: int = 0, df: bool = True
     ) -> EchoResponse | None:
         """Send one echo request and wait up to 5 s for what comes back."""
         sock = ns.sockets.ping_open()

@@ -41,6 +41,7 @@ class Bridge(Device):
         self._mac_given = mac_given
         self._first_mac = mac
         self._had_port = False
+        self.has_fixed_mtu = False  # once it was changed by hand
 
     # -- ports -----------------------------------------------------------------------------------
 
@@ -69,6 +70,7 @@ class Bridge(Device):
         self._had_port = True
         port.master = self
         self.fdb.entries[port.mac] = FdbEntry(port.mac, port=port, local=True, permanent=True)
+        self.adjust_mtu()
         self.port_changed()
 
     def port_del(self, port: Device) -> None:
@@ -78,7 +80,13 @@ class Bridge(Device):
         port.hairpin = False
         for mac in [mac for mac, entry in self.fdb.entries.items() if entry.port is port]:
             del self.fdb.entries[mac]
+        self.adjust_mtu()
         self.port_changed()
+
+    def adjust_mtu(self) -> None:
+        """Take the smallest MTU of the ports (br_mtu_auto_adjust)."""
+        if not self.has_fixed_mtu:
+            self.mtu = min([port.mtu for port in self.ports.values()] or [self.default_mtu])
 
     def port_changed(self) -> None:
         """Ports came, went or changed: the lowest port address is the bridge's (br_stp_if.c)."""

@@ -77,6 +77,7 @@ class Vxlan(Device):
         self.learning = learning
         self.srcport = srcport
         self.ttl = ttl
+        self.udp_checksum = False
         self.fdb = Fdb(ns.kernel)
         self.fdb.ageing_s = float(ageing_s)
         self._header = vxlan.header(vni)
@@ -101,6 +102,7 @@ class Vxlan(Device):
             "port": self.port,
             "learning": self.learning,
             "srcport": self.srcport,
+            "udp_checksum": self.udp_checksum,
             "ageing_s": int(self.fdb.ageing_s),
         }
         return fields
@@ -141,8 +143,12 @@ class Vxlan(Device):
         if total > ipv4.MAX_LENGTH:
             return Drop(DropReason.TOO_BIG, f"{self.name}: outer packet of {total} bytes")
         self._ident = (self._ident + 1) & 0xFFFF
-        sport, ttl = self._source_port(skb), self.ttl or ipv4.DEFAULT_TTL
-        datagram = udp.build(src, remote, sport, self.port, payload, with_checksum=False)
+        sport, ttl = self._source_port(skb), self.ttl or ns.sockets.settings.default_ttl
+        datagram = udp.build(
+            src, remote, sport, self.port, payload, with_checksum=self.udp_checksum
+        )
+        if self.udp_checksum and skb.flow is not None:
+            skb.flow.cacheable = False  # the flow cache repeats the outer UDP header
         incidents = ns.netfilter.conntrack.incidents
         if incidents is not None and incidents.breaks_checksum(self, skb):
             # The checksum is for another address, as if NAT had not updated it.

@@ -88,7 +88,7 @@ class ArpLayer:
             not source
             or mode == 2
             or not ns.is_local(source)
-            or (mode == 1 and not self._is_on_link(dev, target, source))
+            or (mode == 1 and not self.is_on_link(dev, target, source))
         ):
             source = ns.select_address(dev, target) or 0
         self.send(dev, to, Arp(REQUEST, dev.mac, source, ZERO_MAC, target))
@@ -100,7 +100,7 @@ class ArpLayer:
     def _reply_later(self, dev: Device, request: Arp, delay: int) -> None:
         """Wait up to proxy_delay, so that the address's owner can reply first (pneigh_enqueue)."""
         ns = self._ns
-        if self._delayed >= ns.neigh_sysctl("proxy_qlen", dev.name):
+        if self._delayed > ns.neigh_sysctl("proxy_qlen", dev.name):
             detail = f"dev {dev.name}: {self._delayed} proxy ARP replies are queued (proxy_qlen)"
             ns.count_drop(Drop(DropReason.QUEUE_FULL, detail), None)
             return
@@ -209,7 +209,7 @@ class ArpLayer:
         if mode in (1, 2):
             if all(each.ip != target for each in ns.addressing.of(dev.name)):
                 return True
-            return mode == 2 and sender != 0 and not self._is_on_link(dev, sender, target)
+            return mode == 2 and sender != 0 and not self.is_on_link(dev, sender, target)
         if mode == 3:
             return all(each.ip != target or each.scope == "host" for each in ns.addressing.dump())
         return mode == 8
@@ -227,9 +227,9 @@ class ArpLayer:
         mode = ns.device_sysctl("arp_accept", dev.name)
         if mode not in (1, 2) or ns.address_type_on(sender, dev.name) is not AddressType.UNICAST:
             return False
-        return mode == 1 or self._is_on_link(dev, sender, sender)
+        return mode == 1 or self.is_on_link(dev, sender, sender)
 
-    def _is_on_link(self, dev: Device, one: int, other: int) -> bool:
+    def is_on_link(self, dev: Device, one: int, other: int) -> bool:
         """Report whether one subnet of the device contains both addresses (inet_addr_onlink)."""
         subnets = [Prefix.of(each.ip, each.length) for each in self._ns.addressing.of(dev.name)]
         return any(one in subnet and other in subnet for subnet in subnets)

@@ -137,6 +137,7 @@ class IcmpLayer:
         message = icmpv4.echo_reply(data, packet.header_len)
         reply = ipv4.build(
             *(source, packet.src, ICMP, message),
+            ttl=ns.sockets.settings.default_ttl,
             ident=ns.next_ident(),
             tos=ipv4.tos_of(data) & _TOS_MASK,
         )
@@ -241,6 +242,7 @@ class IcmpLayer:
                 src,
                 ICMP,
                 message,
+                ttl=ns.sockets.settings.default_ttl,
                 ident=ns.next_ident(),
                 tos=ipv4.tos_of(data) & _TOS_MASK | _ERROR_TOS,
             )
@@ -287,6 +289,9 @@ class IcmpLayer:
             seq, ack, flags = 0, (segment.seq + length) & 0xFFFFFFFF, tcp.RST | tcp.ACK
         response = tcp.Tcp(segment.dport, segment.sport, seq, ack, flags, 0)
         body = response.emit(packet.dst, packet.src)
-        reset = Packet(ipv4.build(packet.dst, packet.src, TCP, body, ident=0, frag=ipv4.DF))
+        ttl = self._ns.sockets.settings.default_ttl
+        reset = Packet(
+            ipv4.build(packet.dst, packet.src, TCP, body, ttl=ttl, ident=0, frag=ipv4.DF)
+        )
         reset.trace = packet.trace
         self._ns.ip.output_packet(reset)

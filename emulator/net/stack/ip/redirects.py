@@ -59,10 +59,28 @@ class Redirects:
         back = ns.route_input(src, packet.dst, route.dev)
         if back is None or back.dev != route.dev or back.gateway is not None:
             return
+        is_shared = any(self._settings("shared_media", route.dev))
+        if not is_shared and not self._is_on_link(route.dev, src, route.gateway or src):
+            return
         if self._is_due(src):
             if packet.flow is not None:
                 packet.flow.cacheable = False
             ns.icmp.send_redirect(packet, packet.dst if route.gateway is None else route.gateway)
+
+    def _is_on_link(self, dev: str, one: int, other: int) -> bool:
+        return self._ns.arp.is_on_link(self._ns.device(dev), one, other)
+
+    def _is_trusted(self, dev: str, old: int, new: int) -> bool:
+        """Without shared_media, a gateway must be on link; if secure, also a default gateway."""
+        if any(self._settings("shared_media", dev)):
+            return True
+        if not self._is_on_link(dev, old, new):
+            return False
+        return not any(self._settings("secure_redirects", dev)) or any(
+            route.dst.length == 0 and route.dev == dev and route.gateway == new
+            for table in self._ns.tables().values()
+            for route in table
+        )
 
     def _is_due(self, host: int) -> bool:
         now = self._ns.kernel.clock()
@@ -86,6 +104,8 @@ class Redirects:
         settings = self._settings("accept_redirects", packet.in_dev)
         is_allowed = all(settings) if ns.forwards(packet.in_dev) else any(settings)
         if not is_allowed or new == packet.src or ns.address_type(new) is not AddressType.UNICAST:
+            return
+        if not self._is_trusted(packet.in_dev, packet.src, new):
             return
         if dst not in self._accepted and len(self._accepted) >= MAX_ENTRIES:
             del self._accepted[next(iter(self._accepted))]

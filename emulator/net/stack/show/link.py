@@ -93,7 +93,7 @@ def _details(link: LinkInfo) -> str:
             text += "nolearning "
         return text + (
             f"ttl {link.ttl or 'auto'} ageing {link.ageing_s} "
-            "udpcsum noudp6zerocsumtx noudp6zerocsumrx "
+            f"{'' if link.udp_checksum else 'no'}udpcsum noudp6zerocsumtx noudp6zerocsumrx "
         )
     if link.kind == "ipip":
         # tunl0, the fallback device, takes any inner protocol.

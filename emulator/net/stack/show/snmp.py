@@ -30,8 +30,9 @@ _GROUPS: Final = {
     "Tcp": "ActiveOpens PassiveOpens AttemptFails EstabResets CurrEstab InSegs OutSegs "
     "RetransSegs InErrs OutRsts InCsumErrors",
     "Udp": "InDatagrams NoPorts InErrors OutDatagrams RcvbufErrors InCsumErrors",
-    "TcpExt": "ListenOverflows ListenDrops TCPTimeouts TCPLossProbes TCPAbortOnTimeout "
-    "IPReversePathFilter TCPTimeWaitOverflow TCPReqQFullDrop TCPSynRetrans",
+    "TcpExt": "SyncookiesSent SyncookiesRecv ListenOverflows ListenDrops TCPTimeouts "
+    "TCPLossProbes TCPAbortOnTimeout IPReversePathFilter TCPTimeWaitOverflow TCPReqQFullDoCookies "
+    "TCPReqQFullDrop TCPSynRetrans",
 }
 # Values that are states and not counts of events.
 GAUGES: Final = ("IpForwarding", "TcpCurrEstab")

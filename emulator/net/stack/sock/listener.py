@@ -23,6 +23,7 @@ class TcpListener:
         "_table",
         "accept_queue",
         "backlog",
+        "cookie_at",
         "dual_stack",
         "half_open",
         "local",
@@ -38,6 +39,7 @@ class TcpListener:
         self.accept_queue: list[TcpConnection] = []
         self.dual_stack = False  # on all addresses: whether that includes ::1
         self.half_open = 0
+        self.cookie_at: float | None = None  # when it last sent a SYN cookie
         self.owner: Owner | None = None
         self.overflows = 0  # ListenOverflows of netstat -s
         self.notify: Callable[[], None] = _nothing

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
+    from podwire.emulator.net.stack.sock.settings import SocketSettings
 
 # Unread replies; ping reads immediately, so only a stuck program gets this far.
 MAX_QUEUED: Final = 1024
@@ -64,7 +65,7 @@ class PingSocket:
         seq: int,
         data: bytes,
         *,
-        ttl: int = 64,
+        ttl: int = 0,
         dont_fragment: bool = True,
         split: bool = True,
     ) -> None:
@@ -72,6 +73,7 @@ class PingSocket:
 
         With ``dont_fragment`` routers may not fragment it.  This node still does where it is larger
         than the route's MTU, unless ``split`` is false: then that is a PacketTooLongError.
+        A ``ttl`` of 0 is ip_default_ttl.
         """
         self._sockets.transmit(self, dst, seq, data, ttl, dont_fragment, split)
 
@@ -94,7 +96,8 @@ class PingSocket:
 class PingSockets:
     """All echo sockets of a namespace, found by identifier."""
 
-    def __init__(self, ns: SocketNamespace, rng: random.Random) -> None:
+    def __init__(self, ns: SocketNamespace, rng: random.Random, settings: SocketSettings) -> None:
+        self._settings = settings
         self._ns = ns
         self._rng = rng
         self.sent = 0
@@ -152,6 +155,7 @@ class PingSockets:
             raise PacketTooLongError(mtu)
         self._packet_ident = (self._packet_ident + 1) & 0xFFFF
         frag = ipv4.DF if dont_fragment and fits else 0
+        ttl = ttl or self._settings.default_ttl
         packet = ipv4.build(
             source, dst, ipv4.ICMP, message, ttl=ttl, ident=self._packet_ident, frag=frag
         )

@@ -17,12 +17,14 @@ class SocketSettings:
     """Linux's defaults, until ``Sysctl`` changes them; times in seconds, sizes in bytes."""
 
     __slots__ = (
+        "default_ttl",
         "fin_timeout_s",
         "keepalive_interval_s",
         "keepalive_probes",
         "keepalive_time_s",
         "max_receive_buffer",
         "max_send_buffer",
+        "mtu_probing",
         "ping_groups",
         "port_range",
         "receive_buffer",
@@ -32,6 +34,7 @@ class SocketSettings:
         "somaxconn",
         "syn_retries",
         "synack_retries",
+        "syncookies",
         "tw_reuse",
         "unprivileged_port_start",
         "window_scale",
@@ -51,6 +54,9 @@ class SocketSettings:
         self.synack_retries = 5
         self.retries2 = 15  # about 15 minutes
         self.tw_reuse = 2
+        self.default_ttl = 64
+        self.mtu_probing = 0
+        self.syncookies = 1
         self.receive_buffer = self.send_buffer = INITIAL_BUFFER
         self.max_receive_buffer = 6 * 1024 * 1024
         self.max_send_buffer = 4 * 1024 * 1024

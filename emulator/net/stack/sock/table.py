@@ -16,7 +16,7 @@ from collections import defaultdict, deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.owner import CURRENT_OWNER
-from podwire.emulator.net.addr import LOOPBACK6
+from podwire.emulator.net.addr import LOOPBACK6, format_ip
 from podwire.emulator.net.stack.hooks import LocalDelivery
 from podwire.emulator.net.stack.ip.family import IPV4
 from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, DropReason, IcmpError
@@ -24,6 +24,12 @@ from podwire.emulator.net.stack.sock.listener import TcpListener
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
 from podwire.emulator.net.stack.sock.settings import SocketSettings
+from podwire.emulator.net.stack.sock.syn_cookies import (
+    PERIOD_S,
+    keyed_hash,
+    make_cookie,
+    recover_syn,
+)
 from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
@@ -39,14 +45,14 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
 
 # Half-open connections a listener keeps; Linux takes the smaller of tcp_max_syn_backlog (which
-# grows with memory) and the backlog.  More SYNs are dropped: no SYN cookies here.
+# grows with memory) and the backlog.  More SYNs get a cookie, or are dropped.
 MAX_SYN_BACKLOG: Final = 1024
 # Connections in TIME_WAIT; the oldest end early beyond it (net.ipv4.tcp_max_tw_buckets; one takes
 # about 2 KB here).
 MAX_TIME_WAIT: Final = 4096
 # All connections of a namespace; a SYN beyond it is dropped, connect() gives ENOBUFS.
 MAX_CONNECTIONS: Final = 65536
-# Stateless answers (RST) waiting for output; beyond it they are not sent.
+# Stateless replies (RST, SYN cookies) waiting for output; beyond it they are not sent.
 MAX_REPLIES: Final = 1024
 # A connection that replaces one in TIME_WAIT starts with a sequence number this far beyond the old
 # one's (tcp_conn_request).
@@ -91,7 +97,8 @@ class SocketTable(LocalDelivery):
         self._udp = UdpSockets(ns, rng, self.mib, self.settings)
         # Like raw sockets, they see ICMP errors and the segments that belong to no connection.
         self.raw_listeners: tuple[Callable[[Packet], None], ...] = ()
-        self._ping = PingSockets(ns, rng)
+        self._ping = PingSockets(ns, rng, self.settings)
+        self.log: Callable[[str], None] | None = None  # writes to the kernel log
         self._ready: deque[TcpConnection] = deque()
         self._replies: deque[bytes] = deque()
         self._heap: list[tuple[float, int, TcpConnection]] = []
@@ -200,13 +207,11 @@ class SocketTable(LocalDelivery):
 
     def _new_connection(self, key: Key, iss: int | None = None) -> TcpConnection:
         local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
-        mtu = MAX_PACKET if remote.ip == LOOPBACK6 else self._ns.route_mtu(remote.ip, local.ip)
-        mss = max(MIN_MSS, min(mtu, MAX_PACKET) - 40)
         connection = TcpConnection(
             local,
             remote,
             iss=self._iss(key) if iss is None else iss,
-            mss=mss,
+            mss=self._mss(key),
             settings=self.settings,
         )
         connection.schedule = self._touch
@@ -215,13 +220,13 @@ class SocketTable(LocalDelivery):
         self._connections[key] = connection
         return connection
 
+    def _mss(self, key: Key) -> int:
+        mtu = MAX_PACKET if key[2] == LOOPBACK6 else self._ns.route_mtu(key[2], key[0])
+        return max(MIN_MSS, min(mtu, MAX_PACKET) - 40)
+
     def _iss(self, key: Key) -> int:
         """RFC 6528: a clock of 4 µs plus a keyed hash of the four-tuple."""
-        mixed = self._secret
-        for part in key:
-            mixed = ((mixed ^ part) * 0x9E3779B97F4A7C15) & 0xFFFFFFFFFFFFFFFF
-            mixed ^= mixed >> 29
-        return (int(self._clock() * 250_000) + mixed) & SEQ_MASK
+        return (int(self._clock() * 250_000) + keyed_hash(self._secret, key)) & SEQ_MASK
 
     # -- what arrives --------------------------------------------------------------------------
 
@@ -276,7 +281,13 @@ class SocketTable(LocalDelivery):
         if key in self._connections:
             return True
         is_first = tcp.flags_of(packet.data, packet.header_len) & (SYN | ACK | RST) == SYN
-        return is_first and self._listener_of(key) is not None
+        listener = self._listener_of(key)
+        if listener is None or is_first or listener.cookie_at is None:
+            return is_first and listener is not None
+        segment = parse_segment(
+            packet.data, packet.header_len, packet.src, packet.dst, packet.gso_size
+        )
+        return segment is not None and self._syn_of_cookie(key, listener, segment) is not None
 
     def _listener_of(self, key: Key) -> TcpListener | None:
         listeners = self._listeners
@@ -308,22 +319,79 @@ class SocketTable(LocalDelivery):
         flags = segment.flags
         if flags & RST:
             return Drop(DropReason.NO_SOCKET, f"tcp port {key[1]}: RST for an unknown connection")
+        if listener is not None and (syn := self._syn_of_cookie(key, listener, segment)):
+            return self._accept_cookie(key, listener, syn, segment)
         if listener is None or flags & ACK:
             self._reset(key, segment)
             return Drop(DropReason.NO_SOCKET, f"tcp port {key[1]}")
         if not flags & SYN or flags & FIN:
             return Drop(DropReason.BAD_HEADER, "neither SYN nor ACK for a listening port")
-        if listener.full or listener.half_open >= min(listener.backlog, MAX_SYN_BACKLOG):
+        is_flooded = listener.half_open >= min(listener.backlog, MAX_SYN_BACKLOG)
+        cookies = self.settings.syncookies
+        if not listener.full and (cookies == 2 or (cookies and is_flooded)):
+            self._send_cookie(key, listener, segment)
+            return None
+        if listener.full or is_flooded:
             listener.overflows += 1
             self.mib["TcpExtListenOverflows" if listener.full else "TcpExtTCPReqQFullDrop"] += 1
             return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: backlog is full")
         if len(self._connections) >= MAX_CONNECTIONS:
             return Drop(DropReason.QUEUE_FULL, "too many connections")
+        self._open_passively(key, listener, segment, iss)
+        return None
+
+    def _send_cookie(self, key: Key, listener: TcpListener, syn: Segment) -> None:
+        """Reply to a SYN without keeping a connection."""
+        settings, now = self.settings, self._clock()
+        if listener.cookie_at is None and settings.syncookies != 2 and self.log is not None:
+            ip = "[::1]" if listener.local.ip == LOOPBACK6 else format_ip(listener.local.ip)
+            text = f"Possible SYN flooding on port {ip}:{key[1]}. Sending cookies."
+            self.log(f"TCP: request_sock_TCP: {text}")
+        listener.cookie_at = now
+        self.mib["TcpExtTCPReqQFullDoCookies"] += 1
+        self.mib["TcpExtSyncookiesSent"] += 1
+        scale = None if syn.options.wscale is None else settings.window_scale
+        options = tcp.Options(mss=self._mss(key), wscale=scale, sack_ok=syn.options.sack_ok)
+        cookie = make_cookie(keyed_hash(self._secret, key), syn, now)
+        ack, window = (syn.seq + 1) & SEQ_MASK, min(settings.receive_buffer, 0xFFFF)
+        self._reply(key, Segment(cookie, ack, SYN | ACK, window, b"", options))
+
+    def _syn_of_cookie(self, key: Key, listener: TcpListener, segment: Segment) -> Segment | None:
+        if listener.cookie_at is None or segment.flags & (SYN | ACK | RST) != ACK:
+            return None
+        now = self._clock()
+        if now > listener.cookie_at + 2 * PERIOD_S or not self.settings.syncookies:
+            return None
+        return recover_syn(keyed_hash(self._secret, key), segment, now)
+
+    def _accept_cookie(
+        self, key: Key, listener: TcpListener, syn: Segment, ack: Segment
+    ) -> Drop | None:
+        """Create the connection as if it had replied to the SYN, and complete the handshake.
+
+        With a full accept queue it stays half-open, where Linux forgets it: packets arrive in
+        batches here, so the queue is often full for an instant.
+        """
+        self.mib["TcpExtSyncookiesRecv"] += 1
+        if listener.half_open > MAX_SYN_BACKLOG or len(self._connections) >= MAX_CONNECTIONS:
+            return self._overflow(key, listener)
+        connection = self._open_passively(key, listener, syn, (ack.ack - 1) & SEQ_MASK)
+        connection.segments_to_send(now=self._clock())
+        return self._deliver_to_half_open(key, connection, ack)
+
+    def _open_passively(
+        self, key: Key, listener: TcpListener, syn: Segment, iss: int | None
+    ) -> TcpConnection:
         connection = self._new_connection(key, iss)
         self._syn_queue[key] = listener
         listener.half_open += 1
-        connection.accept(segment)
-        return None
+        connection.accept(syn)
+        return connection
+
+    def _overflow(self, key: Key, listener: TcpListener) -> Drop:
+        listener.overflows += 1
+        self.mib["TcpExtListenOverflows"] += 1
+        return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: accept queue is full")
 
     def _deliver_to_half_open(
         self, key: Key, connection: TcpConnection, segment: Segment
@@ -331,9 +399,7 @@ class SocketTable(LocalDelivery):
         listener = self._syn_queue.get(key)
         if listener is not None and listener.full and not segment.flags & (RST | SYN):
             # As Linux: ignore the ACK; the SYN,ACK is sent again later.
-            listener.overflows += 1
-            self.mib["TcpExtListenOverflows"] += 1
-            return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: accept queue is full")
+            return self._overflow(key, listener)
         connection.receive_segment(segment, now=self._clock())
         self._touch(connection)
         if listener is not None and connection.state is not State.SYN_RECEIVED:
@@ -356,13 +422,20 @@ class SocketTable(LocalDelivery):
             reset = Segment(segment.ack, 0, RST, 0)
         else:
             reset = Segment(0, (segment.seq + segment.length) & SEQ_MASK, RST | ACK, 0)
-        self._ident = (self._ident + 1) & 0xFFFF
         self.mib["TcpOutRsts"] += 1
+        self._reply(key, reset)
+
+    def _reply(self, key: Key, segment: Segment) -> None:
+        """Send a segment that belongs to no connection."""
+        if len(self._replies) >= MAX_REPLIES:
+            return
+        self._ident = (self._ident + 1) & 0xFFFF
         self._segments_out += 1
         if key[0] == LOOPBACK6:
-            self._loop_back(key, reset)
+            self._loop_back(key, segment)
             return
-        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, reset))
+        ttl = self.settings.default_ttl
+        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, segment, ttl))
         self._poke()
 
     def icmp_error(self, packet: Packet) -> None:
@@ -455,7 +528,9 @@ class SocketTable(LocalDelivery):
             if dst == LOOPBACK6:
                 self._loop_back((src, sport, dst, dport), segment)
                 continue
-            packet = emit_packet(src, dst, sport, dport, self._ident, segment)
+            packet = emit_packet(
+                src, dst, sport, dport, self._ident, segment, self.settings.default_ttl
+            )
             drop = self._ns.output(packet, gso_size=segment.gso_size)
             if drop is not None and (drop.icmp is not None or drop.mtu):
                 self._dropped(connection, segment, drop)

@@ -20,6 +20,7 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.stack.sock.keepalive import Keepalive
+from podwire.emulator.net.stack.sock.mtu_search import BLACK_HOLE_TIMEOUTS
 from podwire.emulator.net.stack.sock.settings import SocketSettings
 from podwire.emulator.net.stack.sock.tcp_receive import Receiver
 from podwire.emulator.net.stack.sock.tcp_send import DELAYED_ACK_S, Sender
@@ -364,6 +365,8 @@ class TcpConnection:
         snd = self.snd
         self.rcv = Receiver(syn.seq + 1, self.mss, self.settings.receive_buffer)
         snd.set_mss(max(MIN_MSS, min(self.mss, options.mss or DEFAULT_MSS)))
+        if self.settings.mtu_probing > 1:
+            snd.search_mtu()
         if options.wscale is not None:
             self.rcv.scale = self._window_scale
         snd.scale = min(options.wscale or 0, 14)  # RFC 7323 section 2.3
@@ -595,6 +598,8 @@ class TcpConnection:
             snd.rto_at = None
             self._syn_due = True
         else:
+            if self.settings.mtu_probing and self._retries > BLACK_HOLE_TIMEOUTS:
+                snd.search_mtu()
             snd.on_timeout()
 
     # -- what goes out -------------------------------------------------------------------------

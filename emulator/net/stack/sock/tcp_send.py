@@ -17,6 +17,12 @@ import enum
 from typing import Final
 
 from podwire.emulator.net.stack.sock.congestion import NewReno
+from podwire.emulator.net.stack.sock.mtu_search import (
+    BASE_MSS,
+    FLOOR_MSS,
+    PROBE_NEEDS_SEGMENTS,
+    MtuSearch,
+)
 from podwire.emulator.net.stack.sock.ranges import RangeSet
 from podwire.emulator.net.stack.sock.rtt import RttEstimator
 from podwire.emulator.net.wire.tcp import FIN, PSH
@@ -53,6 +59,7 @@ class Sender:
         "_cwnd_limited",
         "_dupacks",
         "_force_one",
+        "_mtu_search",
         "_probe_due",
         "_probe_end",
         "_rtt_at",
@@ -111,6 +118,7 @@ class Sender:
         self.recovery = Recovery.OPEN
         self.recover = self.lost_end = self.rexmit = iss
         self.push_out = False
+        self._mtu_search: MtuSearch | None = None
         self._dupacks = 0
         self._force_one = False
         self._cwnd_limited = False
@@ -339,12 +347,21 @@ class Sender:
     def on_mtu(self, mss: int) -> None:
         """The path MTU is smaller: send again in smaller pieces, no congestion (RFC 1191 6.5)."""
         self.set_mss(mss)
+        if self._mtu_search is not None:
+            self._mtu_search = MtuSearch(mss)
         if self.flight:
             self.recovery = Recovery.LOSS
             self.recover = self.lost_end = self.nxt
             self.rexmit = self.una
             self._force_one = True
             self._rtt_seq = None
+
+    def search_mtu(self) -> None:
+        """Fall back to smaller segments, and probe for larger ones (tcp_mtu_probing)."""
+        search = self._mtu_search
+        mss = self.mss if search is None else max(self.mss // 2, FLOOR_MSS)
+        self._mtu_search = MtuSearch(self.mss if search is None else search.high)
+        self.set_mss(min(mss, BASE_MSS))
 
     def on_persist(self) -> bool:
         """The persist timer fired; True if the window is shut and a probe is due.
@@ -375,6 +392,8 @@ class Sender:
             if self.una < self.nxt:
                 chunks.append(self._chunk(max(self.una, self.nxt - self.mss), self.nxt))
                 self.retransmits += 1
+        if self._mtu_search is not None:
+            self._poll_mtu_probe(chunks, self._mtu_search)
         if self.nxt < last:
             self._poll_new(chunks, last, now)
         if chunks:
@@ -385,6 +404,21 @@ class Sender:
             # With nothing in flight this is the persist timer (zero or silly window).
             self.rto_at = now + self.rtt.rto()
         return chunks
+
+    def _poll_mtu_probe(self, chunks: list[Chunk], search: MtuSearch) -> None:
+        if search.size and self.una >= search.end:
+            self.set_mss(search.finish_probe(self.mss, self.retransmits))
+        size, needed = search.next_size(self.mss), PROBE_NEEDS_SEGMENTS * self.mss
+        if not size or self.recovery is not Recovery.OPEN:
+            return
+        usable = self.una + min(self.window, self.max_flight) - self.nxt
+        if min(self.end - self.nxt, self.cc.cwnd, usable) < needed:
+            return
+        if self.cc.cwnd - self.pipe() >= size:
+            start, payload, flags, _ = self._chunk(self.nxt, self.nxt + size)
+            chunks.append((start, payload, flags, 0))
+            self.nxt += size
+            search.size, search.end, search.retransmits = size, self.nxt, self.retransmits
 
     def _poll_lost(self, chunks: list[Chunk]) -> None:
         cwnd_left = self.cc.cwnd - self.pipe()

@@ -126,8 +126,11 @@ class UdpSocket:
         error, self.error = self.error, 0
         return error
 
-    def send(self, data: bytes, to: Endpoint | None = None, *, ttl: int = 64) -> None:
-        """Send one datagram; raises OSError (EMSGSIZE, ENETUNREACH, EPERM, EDESTADDRREQ)."""
+    def send(self, data: bytes, to: Endpoint | None = None, *, ttl: int = 0) -> None:
+        """Send one datagram; raises OSError (EMSGSIZE, ENETUNREACH, EPERM, EDESTADDRREQ).
+
+        A ``ttl`` of 0 is ip_default_ttl.
+        """
         target = to or self.remote
         if target is None:
             raise OSError(errno.EDESTADDRREQ, "Destination address required")
@@ -277,7 +280,7 @@ class UdpSockets:
         for sock in reversed(self._by_port.get(remote.port, [])):
             is_bound = sock.local.ip == LOOPBACK6 or (not sock.local.ip and sock.dual_stack)
             if is_bound and sock.remote in (None, source):
-                sock.put(Datagram(data, source, ttl))
+                sock.put(Datagram(data, source, ttl or ipv4.DEFAULT_TTL))
                 return
         if sender.remote is not None:
             sender.error = errno.ECONNREFUSED
@@ -295,6 +298,7 @@ class UdpSockets:
         # DF as with IP_PMTUDISC_WANT: set where the datagram fits, else it is fragmented here.
         frag = ipv4.DF if total <= self._ns.route_mtu(remote.ip, src) else 0
         self._ident = (self._ident + 1) & 0xFFFF
+        ttl = ttl or self._settings.default_ttl
         packet = ipv4.build(
             src, remote.ip, udp.PROTO, datagram, ttl=ttl, ident=self._ident, frag=frag
         )

@@ -1,6 +1,6 @@
-"""Every listed sysctl changes what packets do, or a write of another value is rejected.
+"""Every listed sysctl changes what packets do, in virtual time.
 
-A new sysctl fails ``test_a_listed_sysctl_is_observed_or_rejected`` until it has a row in EFFECTS.
+A new sysctl fails ``test_a_listed_sysctl_is_observed`` until it has a row in EFFECTS.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.emulator.net.addr import BROADCAST_MAC, Prefix, format_ip, parse_ip
+from podwire.emulator.net.stack.devices.qdisc import TSO, configure
 from podwire.emulator.net.stack.ip.fib import NextHop, Route
 from podwire.emulator.net.stack.ip.rules import Rule
 from podwire.emulator.net.stack.skb import Skb
@@ -19,7 +20,7 @@ from podwire.emulator.net.stack.sock.tcp import Endpoint
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.wire import icmpv4, ipv4
 from podwire.emulator.net.wire.arp import REPLY, REQUEST, Arp
-from podwire.emulator.userland.shell.proc_sys import SysctlError, read_sysctl, write_sysctl
+from podwire.emulator.userland.shell.proc_sys import read_sysctl, write_sysctl
 from tests.support.net.joined_kernels import Segment
 
 if TYPE_CHECKING:
@@ -302,6 +303,53 @@ def marked_source_is_valid(lab: Lab) -> bool:
     return lab.delivers(C, NEAR)
 
 
+def trusts_redirect(lab: Lab, setting: str) -> bool:
+    """Whether a gateway that is no default gateway is accepted; either of two settings enables."""
+    names = [f"conf.{dev}.{setting}" for dev in ("all", "e1")]
+    if any(read_sysctl(lab.ns, f"net.ipv4.{name}") == "0" for name in names):
+        for name in names:
+            lab.set(name, "0")
+    if setting == "secure_redirects":
+        lab.set("conf.all.shared_media", "0").set("conf.e1.shared_media", "0")
+    return redirected(lab, "accept_redirects", False)
+
+
+def ttls(lab: Lab) -> set[int]:
+    """Of TCP, a reset, UDP, an ICMP error, an echo request and an echo reply."""
+    lab.connect()[0].send(b"x")
+    lab.a.sockets.tcp_connect(Endpoint(parse_ip(NEAR), 81))
+    lab.a.sockets.udp_bind().send(b"x", Endpoint(parse_ip(NEAR), 9))
+    lab.net.ping(lab.send(A).ns, A)
+    lab.net.ping(lab.a, NEAR)
+    return {frame[22] for _, frame in lab.sent if frame[12:14] == b"\x08\x00"}
+
+
+def passes_black_hole(lab: Lab) -> bool:
+    """Whether data crosses a silent MTU of 1300, in segments of nearly that size at the end."""
+    ours, theirs = lab.connect()
+    lab.a.link_set("eth0", mtu=1300)
+    configure(lab.ns.device("e1"), None, frozenset({TSO}))
+    data, received = bytes(range(250)) * 2400, b""
+    ours.send(data)
+    for _ in range(20):
+        lab.net.advance(1)
+        received += theirs.read()
+    return received == data and 1250 < ours.snd.mss <= 1264
+
+
+def connects_in_a_flood(lab: Lab) -> bool:
+    listener = lab.ns.sockets.tcp_listen(0, 80, 2)
+    for _ in range(3):
+        lab.c.sockets.tcp_connect(Endpoint(parse_ip(FAR), 80))
+    lab.c.netfilter.restore("*filter\n-A INPUT -j DROP\nCOMMIT\n")
+    lab.net.advance(0)
+    lab.a.sockets.tcp_connect(Endpoint(parse_ip(NEAR), 80)).send(bytes(200_000))
+    lab.net.advance(0.5)
+    server = listener.accept()
+    logged = any("SYN flooding" in each.text for each in lab.kernel.log.records())
+    return server is not None and len(server.read()) == 200_000 and logged
+
+
 # By the last word of the name: a value, an experiment, and its result before and after the change.
 EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "accept_local": ("1", lambda lab: lab.delivers(FAR, NEAR), False, True),
@@ -322,6 +370,7 @@ EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "gc_thresh3": ("0", forwards, True, False),
     "icmp_echo_ignore_all": ("1", lambda lab: bool(lab.net.ping(lab.a, NEAR)), True, False),
     "icmp_echo_ignore_broadcasts": ("0", answers_broadcast, False, True),
+    "ip_default_ttl": ("9", ttls, {64}, {9}),
     "ip_forward": ("0", forwards, True, False),
     "ip_local_port_range": ("2000 2001", lambda lab: source_port(lab) // 2 == 1000, False, True),
     "ip_local_reserved_ports": (
@@ -356,10 +405,12 @@ EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "proxy_arp": ("1", lambda lab: len(lab.ask(C)), 0, 1),
     "proxy_arp_pvlan": ("1", lambda lab: len(lab.ask(ABSENT)), 0, 1),
     "proxy_delay": ("0", lambda lab: proxied(lab, C) == [0], False, True),
-    "proxy_qlen": ("1", lambda lab: len(proxied(lab, C, "10.71.2.3", "10.71.2.4")), 3, 1),
+    "proxy_qlen": ("1", lambda lab: len(proxied(lab, C, "10.71.2.3", "10.71.2.4")), 3, 2),
     "retrans_time_ms": ("500", unanswered, [0, 1, 2], [0, 0.5, 1]),
     "route_localnet": ("1", lambda lab: lab.delivers(A, "127.0.0.1"), False, True),
     "rp_filter": ("1", lambda lab: lab.delivers(C, NEAR), True, False),
+    "secure_redirects": ("0", lambda lab: trusts_redirect(lab, "secure_redirects"), False, True),
+    "shared_media": ("0", lambda lab: trusts_redirect(lab, "shared_media"), True, False),
     "send_redirects": ("0", lambda lab: redirected(lab, "send_redirects", True), True, False),
     "somaxconn": ("2", accepted, 5, 3),
     "src_valid_mark": ("1", marked_source_is_valid, False, True),
@@ -367,10 +418,12 @@ EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "tcp_keepalive_intvl": ("10", keepalives, (7200, 75, 9), (7200, 10, 9)),
     "tcp_keepalive_probes": ("2", keepalives, (7200, 75, 9), (7200, 75, 2)),
     "tcp_keepalive_time": ("60", keepalives, (7200, 75, 9), (60, 75, 9)),
+    "tcp_mtu_probing": ("1", passes_black_hole, False, True),
     "tcp_retries2": ("3", transmissions, 16, 4),
     "tcp_rmem": ("4096 10240 10240", unread_kib, 100, 10),
     "tcp_syn_retries": ("2", syns, 7, 3),
     "tcp_synack_retries": ("1", syn_acks, 6, 2),
+    "tcp_syncookies": ("0", connects_in_a_flood, True, False),
     "tcp_tw_reuse": ("1", reconnects, errno.EADDRNOTAVAIL, 0),
     "tcp_wmem": ("4096 8192 8192", first_flight, 10, 5),
     "ucast_solicit": ("1", probes, [5, 6, 7], [5]),
@@ -386,15 +439,10 @@ def key_of(name: str) -> str:
 
 
 @pytest.mark.parametrize("name", [each for each in _LISTED if not each.startswith(ELSEWHERE)])
-def test_a_listed_sysctl_is_observed_or_rejected(name: str) -> None:
+def test_a_listed_sysctl_is_observed(name: str) -> None:
     lab = Lab()
     before = read_sysctl(lab.ns, name)
     write_sysctl(lab.ns, name, before)
-    if key_of(name) not in EFFECTS or name == "net.ipv4.conf.all.medium_id":
-        with pytest.raises(SysctlError, match="not emulated"):
-            write_sysctl(lab.ns, name, str(int(before) ^ 1))
-        assert read_sysctl(lab.ns, name) == before
-        return
     value, experiment, usual, changed = EFFECTS[key_of(name)]
     write_sysctl(lab.ns, name, value)
     assert read_sysctl(lab.ns, name).split() == value.split()
@@ -436,6 +484,8 @@ def test_a_small_receive_buffer_does_not_stall_on_loopback() -> None:
         ("net.ipv4.fib_multipath_hash_policy", "2", errno.ENOTSUP),
         ("net.ipv4.tcp_congestion_control", "bbr", errno.ENOTSUP),
         ("net.ipv4.conf.e1.promote_secondaries", "1", errno.ENOTSUP),
+        ("net.ipv4.conf.e1.accept_source_route", "0", errno.ENOTSUP),
+        ("net.ipv4.neigh.e1.unres_qlen_bytes", "1", errno.ENOTSUP),
         ("vm.max_map_count", "262144", errno.ENOTSUP),
         ("net.ipv4.ip_froward", "1", errno.ENOENT),
     ],

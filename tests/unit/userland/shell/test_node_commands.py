@@ -503,8 +503,8 @@ async def test_sysctl_reads_files_and_prefixes(tmp_path: Path) -> None:
         await node.out("printf '# ports\\nnet.ipv4.ip_local_reserved_ports = 9,1-3,4\\n' > /a.conf")
         assert await node.out("sysctl -q -p /a.conf") == ""
         assert await node.out("sysctl -n -r reserved net.ipv4") == "1-4,9\n"
-        status, _, err = await node.run("sysctl -w net.ipv4.ip_default_ttl=9")
+        status, _, err = await node.run("sysctl -w net.ipv4.tcp_ecn=1")
         assert (status, err) == (
             255,
-            'sysctl: setting key "net.ipv4.ip_default_ttl": not emulated\n',
+            'sysctl: setting key "net.ipv4.tcp_ecn": not emulated\n',
         )

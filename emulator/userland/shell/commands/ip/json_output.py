@@ -152,6 +152,7 @@ def _link_info(each: LinkInfo) -> Json:
             "learning": each.learning,
             "ttl": each.ttl,
             "ageing": each.ageing_s,
+            "udp_csum": each.udp_checksum,
         }
     if data:
         info["info_data"] = data

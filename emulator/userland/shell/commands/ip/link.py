@@ -279,7 +279,7 @@ def _add_veth(
 
 def _parse_attributes(kind: str, words: list[str]) -> dict[str, Any]:
     """Parse the words after ``type KIND``."""
-    attrs: dict[str, Any] = {}
+    attrs: dict[str, Any] = {"udp_checksum": True} if kind == "vxlan" else {}
     while words:
         word = words.pop(0)
         match kind, word:
@@ -303,7 +303,9 @@ def _parse_attributes(kind: str, words: list[str]) -> dict[str, Any]:
                 attrs["ageing_s"] = parse_number(next_word(words, word), word)
             case "vxlan", "learning" | "nolearning":
                 attrs["learning"] = word == "learning"
-            case ("vxlan", "noudpcsum") | ("ipip", "nopmtudisc"):
+            case "vxlan", "udpcsum" | "noudpcsum":
+                attrs["udp_checksum"] = word == "udpcsum"
+            case "ipip", "nopmtudisc":
                 pass  # how these devices always work
             case "bridge", "stp_state" if words[:1] == ["0"]:
                 words.pop(0)  # no bridge runs STP

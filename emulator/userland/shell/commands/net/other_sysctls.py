@@ -19,7 +19,6 @@ DEFAULTS: Final = {
     "net.ipv4.tcp_ecn": "0",
     "net.ipv4.tcp_max_syn_backlog": "1024",
     "net.ipv4.tcp_max_tw_buckets": "4096",
-    "net.ipv4.tcp_mtu_probing": "0",
     "net.ipv4.tcp_orphan_retries": "0",
     "net.ipv4.tcp_sack": "1",
     "net.ipv4.tcp_slow_start_after_idle": "1",

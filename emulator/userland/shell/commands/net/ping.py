@@ -35,8 +35,9 @@ if TYPE_CHECKING:
 LAST_ANSWER_WAIT_S = 10.0
 MIN_INTERVAL_S = 0.002
 MAX_PAYLOAD = 65507
-# Errors of the connect(2) with which ping finds its source address, if there is no route.
-_OF_CONNECT = (errno.ENETUNREACH, errno.EINVAL, errno.EHOSTUNREACH, errno.EADDRNOTAVAIL)
+# ping keeps the time of sending in the payload, so a smaller one gives no round-trip time.
+_TIMESTAMP_BYTES: Final = 16
+_BUSYBOX_TIMESTAMP_BYTES: Final = 4
 _NOT_PERMITTED: Final = (
     "ping: Do you want to ping broadcast? Then -b. If not, check your local firewall rules\n"
 )
@@ -108,7 +109,7 @@ class Options:
     count: int = 0
     interval_s: float = 1.0
     size: int = 56
-    ttl: int = 64
+    ttl: int = 0  # 0 is ip_default_ttl
     timeout_s: float = 0.0
     deadline_s: float = 0.0
     quiet: bool = False
@@ -191,6 +192,7 @@ class Statistics:
     max_ms: float = 0.0
     sum_ms: float = 0.0
     squares: float = 0.0
+    is_timed: bool = True
 
     def add(self, rtt_ms: float) -> None:
         """Count one reply."""
@@ -215,7 +217,7 @@ def render_statistics(stats: Statistics, host: str, elapsed_s: float, *, busybox
             f"{stats.sent} packets transmitted, {stats.received} packets received, "
             f"{duplicates}{int(stats.loss)}% packet loss\n"
         )
-        if stats.received:
+        if stats.received and stats.is_timed:
             mean = stats.sum_ms / stats.received
             lines.append(
                 f"round-trip min/avg/max = {stats.min_ms:.3f}/{mean:.3f}/{stats.max_ms:.3f} ms\n"
@@ -228,7 +230,7 @@ def render_statistics(stats: Statistics, host: str, elapsed_s: float, *, busybox
         f"{stats.sent} packets transmitted, {stats.received} received{duplicates}{errors}, "
         f"{loss}% packet loss, time {round(elapsed_s * 1000)}ms\n"
     )
-    if stats.received:
+    if stats.received and stats.is_timed:
         mean = stats.sum_ms / stats.received
         deviation = math.sqrt(max(stats.squares / stats.received - mean * mean, 0.0))
         lines.append(
@@ -339,7 +341,8 @@ class _Session:
         self._source = source
         self._answered = asyncio.Event()
         self._busybox = busybox
-        self._stats = Statistics()
+        least = _BUSYBOX_TIMESTAMP_BYTES if busybox else _TIMESTAMP_BYTES
+        self._stats = Statistics(is_timed=options.size >= least)
         self._sent_at: dict[int, float] = {}
         self._replied: set[int] = set()
         self._done = asyncio.Event()
@@ -368,16 +371,16 @@ class _Session:
     async def _run(self) -> int:
         ctx, options = self._ctx, self._options
         first = ctx.clock.monotonic()
-        too_long: PacketTooLongError | None = None
+        rejection: OSError | None = None
         try:
             self._send(1)
-        except PacketTooLongError as error:
-            too_long = error
         except OSError as error:
-            return self._no_route(error)
+            if not isinstance(error, PacketTooLongError) and (self._busybox or self._lacks_route()):
+                return self._no_route(error)
+            rejection = error
         self._header()
-        if too_long is not None:
-            self._report_rejected(too_long)
+        if rejection is not None:
+            self._report_rejected(rejection)
         await ctx.stdout.drain()
         limit = options.deadline_s or None
         try:
@@ -415,6 +418,14 @@ class _Session:
         stamp = f"[{self._ctx.clock.time():.6f}] " if "D" in self._options.flags else ""
         self._ctx.out(f"{stamp}{line}\n")
 
+    def _lacks_route(self) -> bool:
+        """Whether the connect(2) fails with which ping finds its source address."""
+        if ":" in self._address:
+            return True
+        ns, dst = self._ctx.ns, parse_ip(self._address)
+        source = parse_ip(self._source) if self._source else ns.source_address(dst)
+        return source is None or ns.route_rejection(dst, source) is not None
+
     def _no_route(self, error: OSError) -> int:
         text = os_error_text(error)
         if self._busybox:
@@ -423,13 +434,9 @@ class _Session:
             return 1
         if error.errno == errno.EACCES:
             self._ctx.err(_NOT_PERMITTED)
-            return 2
-        if error.errno in _OF_CONNECT:
+        else:
             self._ctx.err(f"ping: connect: {text}\n")
-            return 2
-        self._header()
-        self._ctx.err(f"ping: sendmsg: {text}\n")
-        return 1
+        return 2
 
     def _send(self, seq: int) -> None:
         self._stats.sent += 1
@@ -448,8 +455,11 @@ class _Session:
             split=self._options.discovery in ("dont", "want"),
         )
 
-    def _report_rejected(self, error: PacketTooLongError) -> None:
-        """The kernel did not send a request that may not be fragmented."""
+    def _report_rejected(self, error: OSError) -> None:
+        """The kernel did not send a request."""
+        if not isinstance(error, PacketTooLongError):
+            self._ctx.err(f"ping: sendmsg: {os_error_text(error)}\n")
+            return
         self._stats.errors += 1
         if not self._options.quiet:
             self._ctx.err(f"ping: local error: message too long, mtu={error.mtu}\n")
@@ -480,10 +490,8 @@ class _Session:
             seq += 1
             try:
                 self._send(seq & 0xFFFF)
-            except PacketTooLongError as error:
-                self._report_rejected(error)
             except OSError as error:
-                self._ctx.err(f"ping: sendmsg: {os_error_text(error)}\n")
+                self._report_rejected(error)
         wait = options.timeout_s or LAST_ANSWER_WAIT_S
         if self._stats.received and not options.timeout_s:
             wait = max(2 * self._stats.max_ms / 1000, options.interval_s)
@@ -527,15 +535,11 @@ class _Session:
             return
         duplicate += "\a" if "a" in self._options.flags else ""
         if self._busybox:
-            self._print(
-                f"{reply.size} bytes from {source}: seq={reply.seq - 1} ttl={reply.ttl} "
-                f"time={rtt_ms:.3f} ms{duplicate}"
-            )
+            seq, rtt = f"seq={reply.seq - 1}", f"{rtt_ms:.3f}"
         else:
-            self._print(
-                f"{reply.size} bytes from {source}: icmp_seq={reply.seq} ttl={reply.ttl} "
-                f"time={format_ms(rtt_ms)} ms{duplicate}"
-            )
+            seq, rtt = f"icmp_seq={reply.seq}", format_ms(rtt_ms)
+        time = f" time={rtt} ms" if self._stats.is_timed else ""
+        self._print(f"{reply.size} bytes from {source}: {seq} ttl={reply.ttl}{time}{duplicate}")
 
 
 COMMAND: Final = Command(ping, usage=USAGE, busybox_usage=BUSYBOX_USAGE)
