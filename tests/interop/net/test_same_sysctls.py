@@ -1,0 +1,159 @@
+"""Every sysctl that a node lists has the same effect as in a Linux network namespace.
+
+Each line of ``sysctl_scripts.txt`` has a setting below ``net`` and a script.  On a node the script
+must give another result with the setting than without it, and with it the same result as on Linux.
+``DEVICE`` stands for ``e0``; below ``conf`` also for ``all``, and for ``default`` before ``e0`` is
+created.  A script that begins with ``unprivileged:`` runs without capabilities.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import pytest
+
+from tests.support.net.same_scripts import on_linux, on_node
+
+_EFFECTS: Final = "unit/net/sysctl/test_effects.py"
+_CONNTRACK: Final = "unit/net/sysctl/test_conntrack_effects.py"
+_GLOBAL: Final = "Linux has one value for all namespaces"
+_KEEPALIVE: Final = "no program on both sides enables keepalives without setting their times"
+# Settings without a script, by a pattern of the name: the reason, and the test that observes them.
+ELSEWHERE: Final = {
+    r"core\.somaxconn": ("no program on both sides listens without accepting", _EFFECTS),
+    r"ipv4\.conf\.\w+\.log_martians": ("the kernel log belongs to the whole machine", _EFFECTS),
+    r"ipv4\.neigh\.default\.\w+": (_GLOBAL, _EFFECTS),
+    r"ipv4\.neigh\.e0\.gc_stale_time": ("it applies above the global gc_thresh1", _EFFECTS),
+    r"ipv4\.tcp_keepalive_\w+": (_KEEPALIVE, _EFFECTS),
+    r"ipv4\.tcp_wmem": ("Linux exceeds the limit by up to one super-segment", _EFFECTS),
+    r"netfilter\.nf_conntrack_(max|buckets)": (_GLOBAL, _CONNTRACK),
+    r"netfilter\.nf_conntrack_count": ("it is read-only", _CONNTRACK),
+    r"netfilter\.nf_conntrack_generic_timeout": ("Linux needs a tunnel module", _CONNTRACK),
+    r"netfilter\.nf_conntrack_tcp_be_liberal": (
+        "it needs crafted segments, with which this test compares it with Linux",
+        "interop/net/test_netfilter_kernel_parity.py",
+    ),
+    r"netfilter\.nf_log_all_netns": (_GLOBAL, "unit/net/netfilter/test_log_and_mss_targets.py"),
+}
+FUNCTIONS: Final = r"""
+B='ip netns exec b'; NEIGH=net.ipv4.neigh.e0; FIN='-p tcp --tcp-flags FIN FIN'
+ip -n b route add default via 10.1.1.1
+to() { ping -c1 -W0.1 "$@" >/dev/null; echo $?; }
+from_b() { $B ping -c1 -W0.1 "$@" >/dev/null; echo $?; }
+resolves() { from_b "$@" >/dev/null; ip -n b neigh | grep -c lladdr; }
+matched() { iptables-save -c | grep -o '^\[[0-9]*' | tr -d '['; }
+sent() { cat /sys/class/net/e0/statistics/tx_packets; }
+forward() { sysctl -qw net.ipv4.ip_forward=1; }
+second() {
+    ip link add f0 up type veth peer name f1; ip link set f1 up; ip addr add 10.2.2.1/24 dev f0
+}
+proxy() { second; forward; ip -n b route add 10.2.2.0/24 dev e1; }
+stale() { ip neigh add 10.1.1.9 lladdr 02:00:00:00:00:09 dev e0 nud stale; to 10.1.1.9; }
+spoofed() {
+    from_b 10.1.1.1; ip -n b addr add 10.5.0.1/32 dev e1; from_b -I 10.5.0.1 10.1.1.1 >/dev/null
+    nstat IcmpInEchos
+}
+redirected() {
+    $B sysctl -qw net.ipv4.ip_forward=1; ip -n b route add 10.9.0.0/16 via 10.1.1.9
+    ip route add default via 10.1.1.2; ip neigh add 10.1.1.9 lladdr 02:00:00:00:00:09 dev e0
+    to 10.9.0.1; ip route get 10.9.0.1 | grep -o 'via [0-9.]*'
+}
+listen() {
+    $1 nc -dnl $2 80 >/tmp/received &
+    until $1 ss -ltn | grep -q :80; do sleep 0.02; done
+}
+black_hole() {
+    ip netns add c; ip -n b link add g0 type veth peer name g1 netns c
+    ip -n b link set g0 mtu 1200 up; ip -n b addr add 10.3.3.2/24 dev g0
+    ip -n c link set g1 up; ip -n c addr add 10.3.3.3/24 dev g1
+    ip -n c route add default via 10.3.3.2; ip route add default via 10.1.1.2
+    $B sysctl -qw net.ipv4.ip_forward=1; $B iptables -A OUTPUT -p icmp -j DROP
+}
+track() { iptables -A INPUT -m conntrack --ctstate NEW; }
+without_syn() {
+    for chain in PREROUTING OUTPUT; do
+        iptables -t raw -A $chain -p tcp --tcp-flags SYN SYN -j NOTRACK
+    done
+}
+is_kept() {
+    for pause in 0.1 0.2 0.5 1 2 4 8; do
+        grep -q " 2[3-7][0-9] $1" /proc/net/nf_conntrack && return 0; sleep $pause
+    done
+    return 1
+}
+reach() { track; nc -nz -w1 10.1.1.2 80; is_kept "$1"; }
+"""
+UNPRIVILEGED: Final = "unprivileged: "
+SIDE_BY_SIDE: Final = 16
+
+
+class Case(NamedTuple):
+    name: str
+    value: str
+    script: str
+
+    def commands(self, *, is_set: bool) -> tuple[str, str]:
+        """The script, and what runs before the devices are created."""
+        setting = f"sysctl -qw net.{self.name}='{self.value}'" if is_set else ""
+        if self.script.startswith(UNPRIVILEGED):
+            return self.script.removeprefix(UNPRIVILEGED), setting
+        start = f"{FUNCTIONS}OTHER=net.ipv4.conf.{'e0' if '.all.' in self.name else 'all'}\n"
+        if ".default." in self.name:
+            return start + self.script, setting
+        return f"{start}{setting}\n{self.script}", ""
+
+    def on_node(self, *, is_set: bool) -> tuple[int, str]:
+        is_privileged = not self.script.startswith(UNPRIVILEGED)
+        status, out, err = on_node(*self.commands(is_set=is_set), is_privileged=is_privileged)
+        assert "not emulated" not in err, self
+        return status, out
+
+    def on_linux(self) -> tuple[int, str]:
+        script, first = self.commands(is_set=True)
+        if self.script.startswith(UNPRIVILEGED):
+            # A copy of ping has no file capabilities.
+            drop = "cp $(command -v ping) /tmp; PATH=/tmp:$PATH setpriv --bounding-set -all"
+            script = f"{drop} sh -c {shlex.quote(script)}"
+        return on_linux(script, first)
+
+
+def read_cases() -> list[Case]:
+    text = Path(__file__).with_name("sysctl_scripts.txt").read_text()
+    return [
+        Case(each, value, script)
+        for name, value, script in re.findall(r"^([\w.-]+)=(.*?): (.*)", text, re.MULTILINE)
+        for each in sorted({name.replace("DEVICE", dev) for dev in ("all", "default", "e0")})
+        if not re.search(r"neigh\.(all|default)|all\.medium_id", each)
+    ]
+
+
+CASES: Final = read_cases()
+
+
+def test_every_listed_sysctl_has_a_script_or_a_reason() -> None:
+    names = on_node("sysctl -aN")[1].replace(".lo.", ".e0.").split()
+    listed = {name.removeprefix("net.") for name in names}
+    compared = {case.name for case in CASES}
+    assert compared <= listed
+    for name in sorted(listed - compared):
+        tests = [test for pattern, (_, test) in ELSEWHERE.items() if re.fullmatch(pattern, name)]
+        assert tests, f"{name} needs a line in sysctl_scripts.txt"
+        key = name.rpartition(".")[2]
+        assert key in (Path(__file__).parents[2] / tests[0]).read_text(), name
+
+
+@pytest.mark.root
+def test_sysctls_have_the_same_effect_as_on_linux() -> None:
+    with ThreadPoolExecutor(SIDE_BY_SIDE) as pool:
+        expected = pool.map(Case.on_linux, CASES)
+        results = [(case.on_node(is_set=False), case.on_node(is_set=True)) for case in CASES]
+        wrong = [
+            f"{case.name}={case.value}: Linux {linux}, node {changed}, by default {usual}"
+            for case, linux, (usual, changed) in zip(CASES, expected, results, strict=True)
+            if changed != linux or changed == usual
+        ]
+    assert not wrong, "\n".join(wrong)
