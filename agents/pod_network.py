@@ -271,6 +271,8 @@ class Machine:
     ] = _unsupervised
     # ``unit_env(name, env)`` adds the gate and journal of a unit, for objects that outlive a run.
     unit_env: Callable[[str, RoleEnv], RoleEnv] = lambda name, env: env
+    # Makes the kubelet report ``NodeNetwork.annotations`` now.
+    annotations_changed: Callable[[], None] = lambda: None
 
 
 class NodeNetwork:
@@ -327,7 +329,7 @@ class NodeNetwork:
     def annotations(self) -> Mapping[str, str]:
         """Return the network's annotations of this Node; an empty value removes one.
 
-        The kubelet calls this every second.
+        The kubelet calls this every 10 seconds, and after ``Machine.annotations_changed``.
         """
         return {}
 

@@ -70,7 +70,7 @@ class Services:
         if self.waiting_for:
             names = (KUBELET, KUBE_PROXY, *names)
         self.units = {name: self.faults.programs.unit(name) for name in names}
-        uplink.links.on_change.append(self._report_faults)
+        uplink.links.on_change.append(self._report_annotations)
 
     async def run(self) -> None:
         """Run the uplink and the daemons until cancelled; report readiness once all are ready."""
@@ -150,6 +150,7 @@ class Services:
             servers=uplink.servers,
             links=uplink.links,
             renew_pods=self.renew_pods,
+            annotations_changed=self._report_annotations,
             real_address=uplink.peers.real_address,
             reading_nodes=uplink.barrier.reading_nodes,
             supervise=self.faults.programs.supervise,
@@ -219,7 +220,7 @@ class Services:
             for sandbox_id in sandbox_ids:
                 self.kubelet.renew_sandbox(sandbox_id)
 
-    def _report_faults(self) -> None:
+    def _report_annotations(self) -> None:
         if self.kubelet is not None:
             self.kubelet.node.resync()
 

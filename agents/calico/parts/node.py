@@ -120,6 +120,7 @@ class CalicoNetwork(NodeNetwork):
         # One copy of the datastore for all daemons of this node.
         prefixes = (*FELIX_PREFIXES, *prefixes_of(config.kubernetes_name))
         self._mirror = Mirror(self._datastore, prefixes, None, env.log)
+        self._mirror.subscribe((self._node_key,), self._node_changed)
 
     async def run(self, daemon_env: DaemonEnv) -> None:
         """Run calico-node until cancelled."""
@@ -241,6 +242,10 @@ class CalicoNetwork(NodeNetwork):
 
         own = dataclasses.replace(env, on_ready=ready)
         await self._machine.supervise(BIRD, own, bird.run, bird.prepare_kill)
+
+    def _node_changed(self, keys: tuple[str, ...]) -> None:
+        if self._node_key in keys and self._programmed.is_set():
+            self._machine.annotations_changed()
 
     def annotations(self) -> Mapping[str, str]:
         """The addresses of Calico's Node, from when pods can start: one write reports both."""

@@ -66,7 +66,10 @@ class FlannelNetwork(NodeNetwork):
         return self._annotations
 
     def _note_lease(self, attrs: LeaseAttrs) -> None:
-        self._annotations = lease_annotations(attrs)
+        known, self._annotations = self._annotations, lease_annotations(attrs)
+        # The first lease is reported when the node becomes ready.
+        if known and known != self._annotations:
+            self._machine.annotations_changed()
 
     def pod_subnets(self) -> Sequence[str]:
         """The subnet that flanneld leased."""
