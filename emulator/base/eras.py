@@ -94,6 +94,8 @@ class ProxyBehavior(NamedTuple):
     has_nftables: bool = True
     # Since 1.15: KUBE-FORWARD drops INVALID packets.
     drops_invalid: bool = True
+    # Since 1.16: MASQUERADE has --random-fully.
+    has_random_fully: bool = True
 
 
 class FlannelBehavior(NamedTuple):
@@ -109,6 +111,8 @@ class FlannelBehavior(NamedTuple):
     exits_when_revoked: bool = True
     # 0.7 on CoreOS: an options.env file configures it.
     has_options_file: bool = False
+    # Since 0.11: MASQUERADE has --random-fully.
+    has_random_fully: bool = True
 
 
 class CniBehavior(NamedTuple):
@@ -199,7 +203,8 @@ KUBEADM_2018: Final = Era(
             stopping="Killing container with id docker://{name}:Need to kill Pod",
         ),
     ),
-    ProxyBehavior(has_nftables=False, drops_invalid=False),
+    ProxyBehavior(has_nftables=False, drops_invalid=False, has_random_fully=False),
+    FlannelBehavior(has_random_fully=False),
     tools=Tools(
         has_legacy_iproute=True,
         has_legacy_iptables=True,
@@ -246,6 +251,7 @@ COREOS_2017: Final = Era(
         skips_open_ranges=False,
         has_nftables=False,
         drops_invalid=False,
+        has_random_fully=False,
     ),
     FlannelBehavior(
         validates_subnets=False,
@@ -253,6 +259,7 @@ COREOS_2017: Final = Era(
         has_own_chain=False,
         exits_when_revoked=False,
         has_options_file=True,
+        has_random_fully=False,
     ),
     CniBehavior(
         has_legacy_config=True, derives_macs=True, has_legacy_veth=True, has_legacy_errors=True

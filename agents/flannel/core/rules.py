@@ -64,6 +64,7 @@ def masquerade_rules(
                 ("POSTROUTING", f"! -s {network} -d {network} -j MASQUERADE"),
             ),
         )  # fmt: skip
+    target = "MASQUERADE --random-fully" if behavior.has_random_fully else "MASQUERADE"
     return RuleSet(
         "nat",
         MASQ_CHAIN,
@@ -73,8 +74,8 @@ def masquerade_rules(
             f"-s {subnet} -d {network} {_MASQ} -j RETURN",
             f"-s {network} -d {subnet} {_MASQ} -j RETURN",
             f"! -s {network} -d {subnet} {_MASQ} -j RETURN",
-            f"-s {network} ! -d 224.0.0.0/4 {_MASQ} -j MASQUERADE --random-fully",
-            f"! -s {network} -d {network} {_MASQ} -j MASQUERADE --random-fully",
+            f"-s {network} ! -d 224.0.0.0/4 {_MASQ} -j {target}",
+            f"! -s {network} -d {network} {_MASQ} -j {target}",
         ),
         (("POSTROUTING", f"{_MASQ} -j {MASQ_CHAIN}"),),
     )

@@ -90,7 +90,7 @@ def common_rules(node: NodeConfig) -> Ruleset:
         names.POSTROUTING,
         comment("kubernetes service traffic requiring SNAT"),
         "-j MASQUERADE",
-        "--random-fully" if node.random_fully else "",
+        "--random-fully" if node.random_fully and node.behavior.has_random_fully else "",
     )
     nat.rule(names.MARK_MASQ, f"-j MARK --or-mark {MASQUERADE_MARK}")
     if node.localhost_node_ports:
