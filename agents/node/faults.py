@@ -107,6 +107,13 @@ class NodeFaults:
         """Apply the stored faults, for clients of earlier releases."""
         await self.join()
 
+    async def incident_obstacle(self, call: Call) -> str:
+        """Return why an incident has no effect on this node at present, or ""."""
+        from podwire.agents.node.core.incident_obstacles import obstacle  # rarely used
+
+        has_dns = self._config.cluster_dns is not None
+        return obstacle(call.param("incident", str), self._kernel.root, has_cluster_dns=has_dns)
+
     async def change_program(
         self, program: str, ended: tuple[str, ...], added: ProcessFault | None
     ) -> None:

@@ -220,7 +220,7 @@ class ProcessFault:
         return f"{self}{cause}; 'podwire heal {self.place}' restores it"
 
     def __str__(self) -> str:
-        delay = f"with a {_ms(self.delay_s)} delay"
+        delay = f"with a delay of {_ms(self.delay_s)}"
         if self.program == DNS:
             return f"cluster DNS {f'responds {delay}' if self.delay_s else 'is not responding'}"
         if self.kind == STOP:

@@ -208,13 +208,17 @@ class ClusterFaults(ClusterObjects):
         ``probability`` is the percentage of the susceptible packets that trigger the bug.  In
         nested blocks, the innermost one applies.
 
-        Raises ``UsageError`` for an unknown name or node, or a probability out of range.
+        Raises ``UsageError`` for an unknown name or node, or a probability out of range.  An
+        incident that a node's configuration rules out causes a ``RuntimeWarning``.
         """
         check_text("incident", name, "pass one name")
         if nodes is not None:
             check_text("incident", nodes, "separate several names with commas: 'node-0,node-1'")
         injector = await self._machines.injector(self._api.client)
-        async with self._during(injector, injector.plan_incident(name, nodes, probability)):
+        incidents = injector.plan_incident(name, nodes, probability)
+        for warning in await injector.incident_warnings(incidents):
+            warnings.warn(warning, RuntimeWarning, stacklevel=3)
+        async with self._during(injector, incidents):
             yield
 
     @fault

@@ -64,6 +64,7 @@ class Handlers:
                 NodeMethod.EXEC: commands.exec,
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
+                NodeMethod.INCIDENT_OBSTACLE: self._services.faults.incident_obstacle,
                 NodeMethod.CRASH: self._crash,
                 NodeMethod.RESET_CONNECTIONS: self._reset_connections,
                 NodeMethod.GIVE_BACK: self._give_back,

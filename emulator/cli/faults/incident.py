@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
@@ -12,11 +13,16 @@ if TYPE_CHECKING:
     import argparse
 
 
+def percentage(text: str) -> float:
+    """Parse ``30`` or ``30%``."""
+    return float(text.removesuffix("%"))
+
+
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_name_option(parser)
     parser.add_argument(
         "--probability",
-        type=float,
+        type=percentage,
         default=100,
         metavar="PERCENT",
         help="percentage of the susceptible packets that trigger the bug (default: 100)",
@@ -42,5 +48,8 @@ async def _run(args: argparse.Namespace) -> int:
     await injector.add(faults, replace=True)
     for fault in faults:
         print(fault)
-    print(f"lost: {INCIDENTS[args.incident]}; 'podwire heal {args.incident}' ends the incident")
+    name = args.incident
+    print(f"a node can now lose {INCIDENTS[name]}; 'podwire heal {name}' ends the incident")
+    for warning in await injector.incident_warnings(faults):
+        print(f"warning: {warning}", file=sys.stderr)
     return 0

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from podwire.agents import networks
 from podwire.agents.node.core.fault_state import FaultState, faults_message
-from podwire.agents.node.fault_store import broadcast, distribute
+from podwire.agents.node.fault_store import RESPONSE_TIMEOUT_S, broadcast, distribute
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.faults.targets import (
     Resolver,
@@ -18,6 +18,7 @@ from podwire.emulator.cluster.faults.targets import (
     readings,
     split_names,
 )
+from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import (
     DAEMONS,
     DNS,
@@ -131,7 +132,9 @@ def check_incident(name: str, probability: float) -> None:
     """Raise UsageError for an incident that is invalid in any cluster."""
     if name not in INCIDENTS:
         raise UsageError(f"incident: unknown name {name!r} (available: {available(INCIDENTS)})")
-    if type(probability) not in (int, float) or not 0 < probability <= 100:
+    if type(probability) not in (int, float):
+        raise UsageError(f"incident: the probability must be a number, got {probability!r}")
+    if not 0 < probability <= 100:
         raise UsageError(
             "incident: the probability must be more than 0 and at most 100 percent, got "
             f"{probability!r}"
@@ -284,6 +287,29 @@ class Injector:
                 raise UsageError(f"incident: unknown node {node!r} (available: {available(known)})")
         later = [Incident(name, LATER_NODES, probability, tuple(known))] if nodes is None else []
         return (*(Incident(name, node, probability) for node in dict.fromkeys(names)), *later)
+
+    async def incident_warnings(self, incidents: Iterable[Fault]) -> list[str]:
+        """Ask the running nodes why their incidents can have no effect; one text per reason."""
+        planned = {each.machine: each.name for each in incidents if isinstance(each, Incident)}
+        found: dict[tuple[str, str], list[str]] = {}
+
+        async def ask(node: str, address: str) -> None:
+            # A node that does not respond, or one of an earlier release, gives no reason.
+            with contextlib.suppress(PodwireError, OSError):
+                async with (
+                    asyncio.timeout(RESPONSE_TIMEOUT_S),
+                    NodeClient(address, self._store.connector) as client,
+                ):
+                    if reason := await client.incident_obstacle(planned[node]):
+                        found.setdefault((planned[node], reason), []).append(node)
+
+        asked = planned.keys() - self._failed.keys()
+        nodes = [each for each in self._status["nodes"] if each["name"] in asked]
+        await asyncio.gather(*(ask(each["name"], each.get("control", "")) for each in nodes))
+        return [
+            f"incident {name} currently has no effect on {', '.join(sorted(names))}: {reason}"
+            for (name, reason), names in sorted(found.items())
+        ]
 
     def select(self, near: str, far: str | None = None, namespace: str = "default") -> Faults:
         """Return the active faults that name one of ``near``, or only those between two sides.

@@ -150,6 +150,10 @@ class NodeClient(TypedClient):
         """Apply the cluster's stored link faults."""
         await self._call(NodeMethod.READ_CUTS)
 
+    async def incident_obstacle(self, incident: str) -> str:
+        """Return why an incident has no effect on this node at present, or ""."""
+        return cast("str", await self._call(NodeMethod.INCIDENT_OBSTACLE, incident=incident))
+
     async def crash(self) -> None:
         """Reset the node's connections and kill its process; raises ControlError on success."""
         await self._call(NodeMethod.CRASH)

@@ -62,6 +62,12 @@ async def test_lookups_and_flannel(podwire_cluster: Cluster) -> None:
     await sh(cluster, "node-1", "systemctl restart flanneld")
     await cluster.wait("pod/b")
 
+    for _ in range(2):
+        await sh(cluster, "node-1", "ip link del flannel.1; systemctl restart flanneld; sleep 1")
+        mac = await sh(cluster, "node-1", "cat /sys/class/net/flannel.1/address")
+        annotations = (await cluster.get("node/node-1"))["metadata"]["annotations"]
+        assert mac.strip() in annotations["flannel.alpha.coreos.com/backend-data"]
+
     with pytest.raises(UsageError, match="only one cluster"):
         async with Cluster(nodes=1, time="virtual"):
             pass
@@ -72,3 +78,15 @@ async def test_calico(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     script = "sysctl -qw net.ipv4.ip_forward=0; systemctl restart felix; sleep 3"
     assert await sh(cluster, "node-1", f"{script}; sysctl -n net.ipv4.ip_forward") == "1\n"
+    with pytest.warns(RuntimeWarning, match="node-0, node-1: there is no VXLAN device"):
+        async with cluster.incident("vxlan-checksum"):
+            pass
+
+
+@pytest.mark.podwire(time="virtual", nodes=1, era="2018")
+async def test_the_rules_of_2018_are_open_to_the_snat_race(podwire_cluster: Cluster) -> None:
+    rules = await sh(podwire_cluster, "node-0", "iptables -t nat -S")
+    assert "MASQUERADE" in rules
+    assert "--random-fully" not in rules
+    async with podwire_cluster.incident("snat-race"):  # a warning would fail the test
+        pass

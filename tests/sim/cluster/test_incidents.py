@@ -50,6 +50,7 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
         ("dns-race", "etcd", 100, "unknown node 'etcd'"),
         ("dns-race", "", 100, "unknown node ''"),
         ("dns-race", None, 0, "more than 0"),
+        ("dns-race", None, "30", "must be a number"),
         ("dns-race", None, float("nan"), "more than 0"),
     ):
         with pytest.raises(UsageError, match=message):
@@ -73,10 +74,11 @@ async def test_each_incident_has_its_symptom_evidence_and_remedy(podwire_cluster
     assert await seconds("client", "namelookup") < 0.5
 
     outside = "172.17.4.202:10256/healthz"
+    with pytest.warns(RuntimeWarning, match="no effect on node-0: .* without --random-fully"):
+        async with cluster.incident("snat-race", "node-0", probability=50):
+            assert max([await seconds("client", "connect", outside) for _ in range(20)]) < 0.5
+    await sh("node-0", "iptables -t nat -I POSTROUTING -p tcp --dport 10256 -j MASQUERADE")
     async with cluster.incident("snat-race", "node-0", probability=50):
-        # flannel's rule has --random-fully.
-        assert max([await seconds("client", "connect", outside) for _ in range(20)]) < 0.5
-        await sh("node-0", "iptables -t nat -I POSTROUTING -p tcp --dport 10256 -j MASQUERADE")
         connects = {round(await seconds("client", "connect", outside)) for _ in range(30)}
         assert {0, 1} <= connects
         assert await failed_inserts("node-0") > len(slow)

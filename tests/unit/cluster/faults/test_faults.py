@@ -92,7 +92,7 @@ def test_the_file_of_a_released_cluster_opens_and_keeps_its_keys(tmp_path: Path)
     assert [*map(str, faults)] == [
         "node-0 ↔ etcd loses 30 % of packets",
         "default/a ↔ shop/b (port 80) is cut",
-        "node-1/kube-proxy syncs changes with a 2000 ms delay",
+        "node-1/kube-proxy syncs changes with a delay of 2000 ms",
         "cluster DNS is not responding",
     ]
     assert faults[1].far == (Target(POD, "b", "shop"),)
