@@ -33,7 +33,8 @@ class Addresses:
         self._update = update
         allocator.on_lost = on_lost
         self._is_removed = False
-        self._waiting: set[Request] = set()
+        self._waiting: dict[Request, None] = {}
+        self._retry_at = 0.0
 
     def cancel_requests(self) -> None:
         """Fail the requests that wait, because the router has ended."""
@@ -42,8 +43,12 @@ class Addresses:
 
     async def run(self) -> None:
         """Repeat requests that wait, until cancelled."""
+        now = asyncio.get_running_loop().time
         while True:
-            await asyncio.sleep(RETRY_S)
+            self._retry_at, due_at = now() + RETRY_S, None
+            while due_at != self._retry_at:
+                due_at = self._retry_at
+                await asyncio.sleep(due_at - now())
             self.allocator.retry()
             self._update()
 
@@ -75,14 +80,17 @@ class Addresses:
 
         request = begin(done)
         self._update()
-        self._waiting.add(request)
+        if not (future.done() or self._waiting) and self.allocator.has_ring:
+            # A retry before the donor has had time to respond would request from a second one.
+            self._retry_at = future.get_loop().time() + RETRY_S
+        self._waiting[request] = None
         try:
             await future
         except asyncio.CancelledError:
             self.allocator.cancel(request)
             raise
         finally:
-            self._waiting.discard(request)
+            del self._waiting[request]
 
     def delete(self, ident: str) -> None:
         """Free all addresses of ``ident``; raises AddressError if it has none."""

@@ -70,7 +70,6 @@ RETRY_S: Final = 1.0
 HEAR_S: Final = 2.0
 # How long a node waits for those before it in the cluster file, if they join in order.
 TURN_S: Final = 30.0
-ROUTE_POLL_S: Final = 0.01
 
 
 def peer_name(node: UnderlayEntry) -> int:
@@ -116,7 +115,7 @@ class WeaveNode(NodeNetwork):
         self._ended: dict[int, str] = {}
         # Why programs that are no nodes could not join.
         self._rejections = RateLimitedWarnings()
-        # Set when the ring or an address has changed.
+        # Set when the ring or an address has changed; with ``inOrder`` also the topology.
         self._changed = asyncio.Event()
         self._has_run = False
         self._create_router()
@@ -146,6 +145,8 @@ class WeaveNode(NodeNetwork):
             shown_address=addresses.shown,
             can_connect=addresses.can_connect,
         )
+        if network.joining == IN_ORDER:
+            self._mesh.on_topology_changed = self._changed.set
         allocator = self._allocator = self._make_allocator()
         allocator.connect(self._mesh.add_channel(CHANNEL, allocator))
         self._daemon = MeshDaemon(
@@ -261,6 +262,8 @@ class WeaveNode(NodeNetwork):
                 await self._takeover.until_listed()
             await self._pods.reclaim()
             address = await self._own_address()
+            if self._network.joining == IN_ORDER and not joins_alone:
+                group.create_task(self._pass_turn(), name="weave.turn")
             group.create_task(self._follow_ring(), name="weave.ranges")
             self.expose(address, skip_nat=False)
             env.ready(f"bridge {BRIDGE} is up with address {address}")
@@ -393,18 +396,32 @@ class WeaveNode(NodeNetwork):
     async def _wait_for_turn(self) -> None:
         """Wait until the nodes that are listed before this one have addresses and are reachable."""
         names = [peer_name(node) for node in self._nodes]
-        before = {*names[: names.index(self._name)]}
+        before, routes = {*names[: names.index(self._name)]}, self._mesh.routes
         try:
             async with asyncio.timeout(TURN_S):
-                while not before <= self._allocator.ring.peers():
-                    self._changed.clear()
-                    await self._changed.wait()
+                # A donor that has not yet heard of its range would deny the request.
                 # The ring can arrive before the topology.  A request that cannot be sent to the
                 # chosen donor would go to another one, and the addresses would depend on timing.
-                while not before <= self._mesh.routes.gossip_unicast.keys():  # noqa: ASYNC110
-                    await asyncio.sleep(ROUTE_POLL_S)
+                while not before <= self._allocator.ring.users() & {*routes.gossip_unicast}:
+                    self._changed.clear()
+                    await self._changed.wait()
         except TimeoutError:
             self._env.log.warning("a node listed before this one has no addresses yet")
+
+    async def _pass_turn(self) -> None:
+        """Send the ring to the next node until it has addresses.
+
+        A broadcast misses peers while the topology changes, and is repeated only after 30 s.
+        """
+        names = [peer_name(node) for node in self._nodes]
+        following = names[names.index(self._name) + 1 :]
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(TURN_S):
+                while following and following[0] not in self._allocator.ring.peers():
+                    self._allocator.send_ring(following[0])
+                    self._daemon.update()
+                    self._changed.clear()
+                    await self._changed.wait()
 
     # -- what the API asks for ---------------------------------------------------------------------
 

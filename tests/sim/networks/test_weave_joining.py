@@ -24,3 +24,15 @@ def test_the_last_node_requests_addresses_from_the_same_peer(seed: int, tmp_path
         return [(await node.add_pod()).ip for node in nodes[1:]]
 
     assert simulate(scenario, seed=seed) == ["10.44.0.1", "10.36.0.1"]
+
+
+@pytest.mark.parametrize("seed", [2, 11])
+def test_jitter_neither_stalls_a_node_nor_changes_its_addresses(seed: int, tmp_path: Path) -> None:
+    async def scenario(world: World) -> list[str]:
+        world.fabric.default = LinkQuality(latency_s=0.001, jitter_s=0.1)
+        began = world.loop.time()
+        nodes = await start_nodes(world, NETWORK, tmp_path, count=5)
+        assert world.loop.time() - began < 10
+        return [(await node.add_pod()).ip for node in nodes[1:]]
+
+    assert simulate(scenario, seed=seed) == ["10.44.0.1", "10.36.0.1", "10.39.0.1", "10.42.0.1"]

@@ -352,6 +352,10 @@ class Allocator(Holdings):
     def _send(self, peer: int, kind: UnicastKind, rest: bytes) -> bool:
         return self._mesh.unicast(peer, bytes([kind]) + rest)
 
+    def send_ring(self, peer: int) -> None:
+        """Send the ring to one peer, if there is a route to it."""
+        self._send(peer, UnicastKind.RING_UPDATE, self.full_state())
+
     def announce(self) -> None:
         """Broadcast a change, which is on the disk by then."""
         self._store()

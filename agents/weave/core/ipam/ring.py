@@ -92,6 +92,10 @@ class Ring:
         """The owners of all ranges."""
         return {entry.peer for entry in self.entries}
 
+    def users(self) -> set[int]:
+        """The peers that have allocated an address, and so know of their ranges."""
+        return {entry.peer for entry, size in self.sizes() if entry.free < size}
+
     # -- changes by this peer ----------------------------------------------------------------------
 
     def found(self, peers: Iterable[int]) -> None:

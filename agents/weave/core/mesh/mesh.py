@@ -96,6 +96,8 @@ class Mesh:
         # False for an address whose peer opens the connection if both have just found each other.
         # Else there are two, and what was sent over one of them is lost.  Upstream lives with that.
         self.opens_first: Callable[[str], bool] = lambda address: True
+        # Called when routes may have changed.
+        self.on_topology_changed: Callable[[], None] = _nothing
         uid = rng.getrandbits(64) or 1
         own = Peer(name, nickname, uid, short_id=rng.getrandbits(SHORT_ID_BITS))
         self._name = name
@@ -471,6 +473,7 @@ class Mesh:
 
     def _topology_changed(self) -> None:
         self.routes.topology_changed()
+        self.on_topology_changed()
         self._choose_soon()
         if self._settling is None:
             is_quiet = self.now > self._settled_at + COLLECT_S
@@ -496,4 +499,4 @@ class Mesh:
 
 
 def _nothing() -> None:
-    """Every caller of the mesh reads its timer afterwards."""
+    """The default callback; every caller of the mesh reads its timer afterwards."""
