@@ -211,6 +211,7 @@ class Services:
     def _set_kubelet(self, kubelet: Kubelet) -> None:
         self.kubelet = kubelet
         self.units[KUBELET].on_restart = kubelet.node.register_again
+        self.units[KUBELET].on_end = kubelet.server.abort_requests
         self.faults.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
         kubelet.services.add_handler(self._speaker.service_changed)

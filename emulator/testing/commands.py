@@ -45,7 +45,7 @@ async def run_in_pod(
         await client.get(PODS, namespace, pod)  # raises if there is none
         raise PodwireError(f"{pod}: {error.message or 'its container is not running'}") from None
     output = {STDOUT: bytearray(), STDERR: bytearray()}
-    code = 0
+    code = None
     async with socket:
         if stdin:
             await socket.send_bytes(bytes((STDIN,)) + stdin.encode())
@@ -57,6 +57,8 @@ async def run_in_pod(
                 code = _exit_code(json.loads(message.data[1:]))
             elif message.data[0] in output:
                 output[message.data[0]] += message.data[1:]
+    if code is None:
+        raise PodwireError(f"{pod}: the connection closed before the command had ended")
     return _completed(code, output[STDOUT], output[STDERR])
 
 

@@ -43,6 +43,8 @@ if TYPE_CHECKING:
     Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 SHUTDOWN_S = 0.5
+# The API server reaches pods through these paths; a real one needs no kubelet for that.
+RELAYED = ("/proxy/", "/tunnel/")
 # Connections that the kernel queues until they are accepted.
 BACKLOG = 128
 
@@ -68,6 +70,8 @@ class KubeletServer:
         self._pods = pods
         self._meter = meter
         self._gate = gate
+        # The connections of the requests in progress.
+        self._serving: list[asyncio.Transport] = []
         self._network = network
         self._proxy = HttpProxy(network)
         self._runner: web.AppRunner | None = None
@@ -123,8 +127,13 @@ class KubeletServer:
         if self._socket is not None:
             self._socket.close()
 
+    def abort_requests(self) -> None:
+        """Break streams such as ``kubectl logs -f`` and ``exec``, because the kubelet has ended."""
+        for transport in [*self._serving]:
+            transport.abort()
+
     def _application(self) -> web.Application:
-        app = web.Application(middlewares=[self._authenticate])
+        app = web.Application(middlewares=[self._while_running, self._authenticate])
         app.router.add_get("/healthz", self._healthz)
         app.router.add_get("/pods", self._list)
         app.router.add_get("/runningpods/", self._list)
@@ -142,11 +151,22 @@ class KubeletServer:
         return app
 
     @web.middleware
-    async def _authenticate(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        if self._gate.is_dead and request.transport is not None:
-            request.transport.abort()
+    async def _while_running(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        transport = request.transport
+        if transport is None or request.path.startswith(RELAYED):
+            return await handler(request)
+        if self._gate.is_dead:
+            transport.abort()
             return web.Response(status=503)
-        await self._gate.before_sync()
+        self._serving.append(transport)
+        try:
+            await self._gate.before_sync()
+            return await handler(request)
+        finally:
+            self._serving.remove(transport)
+
+    @web.middleware
+    async def _authenticate(self, request: web.Request, handler: Handler) -> web.StreamResponse:
         if self._config.token and request.path != "/healthz":
             given = request.headers.get("Authorization", "")
             if not hmac.compare_digest(given.encode(), f"Bearer {self._config.token}".encode()):

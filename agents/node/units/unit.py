@@ -33,8 +33,9 @@ class Unit:
         self.is_stopped = False
         self.changed = asyncio.Event()
         self.killed = asyncio.Event()
-        # Called when it starts again.
+        # Called when it starts again, and when it ends.
         self.on_restart: Callable[[], None] = lambda: None
+        self.on_end: Callable[[], None] = lambda: None
         self._now = now
         self.journal.write(SYSTEMD, f"Started {name}.service.")
 
@@ -82,6 +83,7 @@ class Unit:
         self.journal.write(SYSTEMD, f"Stopped {self.name}.service." if is_clean else killed)
         self.since = self._now()
         self.gate.discard_held()
+        self.on_end()
         self.killed.set()
         self.killed = asyncio.Event()
 

@@ -1,7 +1,7 @@
 """The backend for virtual time: simulated hosts on the test's own event loop.
 
 Commands, logs and sockets of pods use the containers directly, so they work during any fault
-except one of their node.
+except one of their node.  Commands and logs also need the kubelet, as in a real cluster.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.virtual.cluster import VirtualCluster
 from podwire.emulator.cluster.virtual.unsupported import check_supported
 from podwire.emulator.net.aio.asyncio_network import AsyncioNetwork
+from podwire.emulator.net.faults import KUBELET
 from podwire.emulator.net.sim.loop import SimLoop
 from podwire.emulator.net.sim.world import World
 from podwire.emulator.testing.backends.leftovers import create_directory, remove_leftovers
@@ -123,6 +124,14 @@ class Simulated(Machines):
         """See ``Machines``."""
         return _ContainerNetwork(lambda: self.container(api, namespace, pod, ""))
 
+    async def _reach_kubelet(self, node: NodeHost) -> None:
+        """Wait for a slow kubelet; raise PodwireError for one that does not respond."""
+        unit = node.node.services.units.get(KUBELET)
+        if unit is not None and unit.fault is not None:
+            if not unit.gate.is_open:
+                raise PodwireError(f"{unit.fault}: exec and logs need the kubelet")
+            await unit.gate.before_sync()
+
     async def run_in_pod(
         self,
         api: RestClient,
@@ -133,6 +142,9 @@ class Simulated(Machines):
         stdin: str,
     ) -> Completed:
         """See ``Machines``."""
+        for node in self._known().nodes:
+            if _worker(node, namespace, pod):
+                await self._reach_kubelet(node)
         found = await self.container(api, namespace, pod, container)
         out, err, pipe = Buffer(), Buffer(), Pipe()
         pipe.write(stdin.encode())
@@ -148,6 +160,7 @@ class Simulated(Machines):
         """See ``Machines``."""
         found = await self.reachable_pod(api, namespace, pod)
         node = self._node(found["spec"].get("nodeName") or "")
+        await self._reach_kubelet(node)
         worker = _worker(node, namespace, pod)
         name = container or found["spec"]["containers"][0]["name"]
         log = None if worker is None else worker.logs.find(name, previous=previous)

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from podwire import Cluster
-from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.errors import PodwireError, UsageError
 from tests.support.cluster.daemon_faults import fail_every_daemon, pod, reaches, sh, start
 
 pytestmark = pytest.mark.slow
@@ -67,6 +67,34 @@ async def test_containers_outlive_the_kubelet(podwire_cluster: Cluster) -> None:
     await sh(cluster, "systemctl restart kubelet")
     await asyncio.sleep(12)
     assert await readiness(cluster) == "True"
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, dns=False)
+async def test_a_stopped_kubelet_neither_probes_nor_restarts(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    exits, sick = pod("exits", "node-1"), pod("sick", "node-1")
+    exits["spec"]["containers"][0]["command"] = ["sh", "-c", "echo run; sleep 20"]
+    probe = {"exec": {"command": ["false"]}, "initialDelaySeconds": 10, "failureThreshold": 1}
+    sick["spec"]["containers"][0]["livenessProbe"] = probe
+    sick["spec"]["terminationGracePeriodSeconds"] = 1
+
+    async def restarts() -> list[int]:
+        pods = [await cluster.get(f"pod/{name}") for name in ("exits", "sick")]
+        return [each["status"]["containerStatuses"][0]["restartCount"] for each in pods]
+
+    await cluster.apply([exits, sick])
+    await cluster.wait("pod/exits")
+    await cluster.wait("pod/sick")
+    await sh(cluster, "systemctl stop kubelet")
+    await asyncio.sleep(90)
+    assert await restarts() == [0, 0]
+    with pytest.raises(PodwireError, match="kubelet"):
+        await cluster.logs("sick")
+    with pytest.raises(PodwireError, match="kubelet"):
+        await cluster.exec("sick", "true")
+    await sh(cluster, "systemctl start kubelet")
+    await asyncio.sleep(8)
+    assert await restarts() == [1, 1]
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)
