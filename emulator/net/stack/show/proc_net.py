@@ -174,6 +174,21 @@ def _conntrack(ns: NetNs) -> str:
     return "".join(f"ipv4     2 {line.replace(' use=1', ' zone=0 use=2')}\n" for line in lines)
 
 
+def _conntrack_statistics(ns: NetNs) -> str:
+    """The counters of ``conntrack -S``; the others are obsolete, or of races and helpers."""
+    table = ns.netfilter.conntrack
+    stats = table.statistics
+    first = (sum(1 for _ in table), 0, stats.found, 0, stats.invalid, 0, 0, 0, 0)
+    drops = (stats.insert_failed, stats.drop, stats.early_drop, 0)
+    groups = (first[:1], (*first[1:], *drops), (0, 0, 0, 0))
+    return (
+        "entries  clashres found new invalid ignore delete chainlength insert insert_failed drop "
+        "early_drop icmp_error  expect_new expect_create expect_delete search_restart\n"
+        + "  ".join(" ".join(f"{count:08x}" for count in group) for group in groups)
+        + "\n"
+    )
+
+
 PROC_NET: Final[dict[str, Callable[[NetNs], str]]] = {
     "arp": _arp,
     "dev": _dev,
@@ -182,6 +197,7 @@ PROC_NET: Final[dict[str, Callable[[NetNs], str]]] = {
     "route": _route,
     "snmp": lambda ns: render_snmp(ns, extended=False),
     "sockstat": _sockstat,
+    "stat/nf_conntrack": _conntrack_statistics,
     "tcp": _tcp,
     "udp": _udp,
 }
@@ -208,4 +224,10 @@ def device_attributes(ns: NetNs, name: str) -> dict[str, str | None]:
         "statistics/tx_dropped": link.tx_dropped,
         "statistics/tx_packets": link.tx_packets,
     }
+    if link.kind == "bridge":
+        for port in ns.links():
+            if port.master == name:
+                values[f"brif/{port.name}/hairpin_mode"] = int(port.hairpin)
+    elif link.master:
+        values["brport/hairpin_mode"] = int(link.hairpin)
     return {file: None if value is None else f"{value}\n" for file, value in values.items()}

@@ -45,3 +45,9 @@ async def test_other_iptables_extensions_are_not_emulated(words: str) -> None:
     status, err = await in_image("netshoot", f"iptables -t mangle -A OUTPUT {words}")
     assert status == 2
     assert "is not emulated" in err
+
+
+async def test_curl_reports_a_protocol_that_is_not_emulated_even_if_silent() -> None:
+    status, text = await in_image("netshoot", "curl -s telnet://127.0.0.1:80")
+    assert status
+    assert "not emulated" in text

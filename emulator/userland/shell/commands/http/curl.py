@@ -55,6 +55,11 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.http import Head
 
 # The responses that --retry treats as transient, and the limit of its doubling delay.
+_OTHER_SCHEMES: Final = (
+    *("dict", "file", "ftp", "ftps", "gopher", "gophers", "imap", "imaps", "ldap", "ldaps"),
+    *("mqtt", "pop3", "pop3s", "rtsp", "scp", "sftp", "smb", "smbs", "smtp", "smtps"),
+    *("telnet", "tftp"),
+)
 _TRANSIENT: Final = (408, 429, 500, 502, 503, 504)
 MAX_RETRY_DELAY_S: Final = 600.0
 USAGE = """Usage: curl [options...] <url>
@@ -223,6 +228,8 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
         url = Url.parse(text)
     except ValueError:
         raise CurlError(3, "URL using bad/illegal format or missing URL") from None
+    if url.scheme in _OTHER_SCHEMES:
+        raise not_emulated(f'the protocol "{url.scheme}"')
     if url.scheme not in ("http", "https"):
         raise CurlError(1, f'Protocol "{url.scheme}" not supported or disabled in libcurl')
     # --connect-timeout includes the lookup.

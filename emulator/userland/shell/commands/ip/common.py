@@ -33,6 +33,7 @@ class Options:
     oneline: bool = False
     json: bool = False
     pretty: bool = False
+    color: bool = False
     timestamp: str = ""  # "long" or "short"
     netns: str = ""
     words: list[str] = field(default_factory=list)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.commands.ip.address import address
+from podwire.emulator.userland.shell.commands.ip.color import ColoredOutput
 from podwire.emulator.userland.shell.commands.ip.common import (
     CommandError,
     Options,
@@ -109,7 +110,9 @@ def parse_options(argv: list[str], *, busybox: bool = False) -> Options:
             raise CommandError(BUSYBOX_USAGE.rstrip("\n"), 1)
         match name, value:
             case "color", "never":
-                pass  # the default
+                options.color = False
+            case "color", "" | "always":
+                options.color = True
             case "4" | "6" | "0", "":
                 options.family = _FAMILIES[name]
             case "family", "":
@@ -176,6 +179,10 @@ async def ip(ctx: ShellContext, argv: list[str]) -> int:
             raise not_emulated(f'"ip {name}"')
         if not found:
             raise CommandError(f'Object "{name}" is unknown, try "ip help".', 1)
+        if options.color and not options.json:
+            if found in ("monitor", "rule", "tunnel"):
+                raise not_emulated(f'-color for "ip {found}"')
+            ctx = ctx.redirected(stdout=ColoredOutput(ctx.stdout))
         rest = options.words[1:]
         verb = rest[0] if rest else "show"
         request = Request(ctx, ns, options, verb, rest[1:])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.net.stack.devices.qdisc import Qdisc, configure, qdisc_of
@@ -36,18 +37,23 @@ async def tc(ctx: ShellContext, argv: list[str]) -> int:
 
 
 def _run(ctx: ShellContext, words: list[str]) -> None:
-    ns, statistics = ctx.ns, False
+    ns, statistics, details = ctx.ns, False, False
     while words and words[0].startswith("-"):
         word = words.pop(0)
         name = word.removeprefix("-").removeprefix("-")
         if _abbreviates(name, "stats") or _abbreviates(name, "statistics"):
             statistics = True
+        elif _abbreviates(name, "details"):
+            details = True
         elif _abbreviates(name, "netns"):
             ns = ctx.kernel.netns(take_value(words))
         else:
             raise not_emulated(word)
     if not words:
         raise TcError(USAGE.rstrip())
+    if _abbreviates(words[0], "filter") or _abbreviates(words[0], "class"):
+        ctx.out(_show_attached(ns, words, statistics=statistics))
+        return
     if not _abbreviates(words[0], "qdisc"):
         raise not_emulated(f'object "{words[0]}"')
     word = words[1] if len(words) > 1 else "show"
@@ -60,7 +66,8 @@ def _run(ctx: ShellContext, words: list[str]) -> None:
         if words or handle:
             raise not_emulated(f'selecting qdiscs by "{words[0] if words else "handle"}"')
         for each in ns.link_table.sorted() if device is None else [device]:
-            ctx.out(_describe(each, with_name=device is None, statistics=statistics))
+            text = _describe(each, with_name=device is None, statistics=statistics)
+            ctx.out(_with_details(text) if details else text)
     elif device is None or not is_root:
         raise TcError('Error: "dev DEV" and "root" are required.')
     elif not ctx.network.credentials.may_configure_network:
@@ -69,6 +76,30 @@ def _run(ctx: ShellContext, words: list[str]) -> None:
         _delete(device, handle, words)
     else:
         _set(device, verb, handle, words)
+
+
+def _show_attached(ns: NetNs, words: list[str], *, statistics: bool) -> str:
+    """List filters or classes.  Neither can be added, but tbf has one class."""
+    obj, verb, *rest = words if words[1:] else [*words, "show"]
+    if not any(_abbreviates(verb, each) for each in ("show", "list", "lst")):
+        raise not_emulated(f'"{obj} {verb}"')
+    is_filter = _abbreviates(obj, "filter")
+    if is_filter and rest[-1:] in (["ingress"], ["egress"]):
+        rest.pop()
+    device, _, handle = _parse_place(ns, rest)
+    if rest or handle:
+        raise not_emulated(f'selecting by "{rest[0] if rest else "handle"}"')
+    qdisc = None if device is None else qdisc_of(device)
+    if is_filter or qdisc is None or qdisc.kind != "tbf":
+        return ""
+    if statistics:
+        raise not_emulated("-s for classes")
+    return f"class tbf {qdisc.handle:x}:1 parent {qdisc.handle:x}: \n"
+
+
+def _with_details(text: str) -> str:
+    """Add what -d shows, which is tbf's fixed cell size and link layer."""
+    return re.sub(r"(burst \S+) (.*)", r"\1/1 mpu 0b \2linklayer ethernet ", text)
 
 
 def _abbreviates(word: str, name: str) -> bool:

@@ -95,17 +95,17 @@ def _record(rrset: dns.rrset.RRset, record: dns.rdata.Rdata, verbose: int) -> st
     return text if rrset.rdtype == dns.rdatatype.SOA and not verbose else f"{text} {record}"
 
 
-def describe_http(data: bytes, seen: Seen, verbose: int = 0) -> str:
+def describe_http(data: bytes, seen: Seen, verbose: int = 0, cut: int = 0) -> str:
     """``: HTTP: GET / HTTP/1.1`` after the length of a segment from or to a web server."""
     if not data or not {seen.sport, seen.dport}.intersection(HTTP_PORTS):
         return ""
     if not data.startswith((b"HTTP/", *_METHODS)):
         return ": HTTP"
     # Only text reaches the terminal.
-    text = re.split(rb"[^\t\r\n -~]|\r(?!\n)", data, maxsplit=1)[0].decode()
+    text = re.split(rb"[^\t\r\n -~]|\r(?!\n)", data[: len(data) - cut], maxsplit=1)[0].decode()
     *lines, rest = text.replace("\r\n", "\n").split("\n")
     if rest or len(text) < len(data):
-        lines.append(f"{rest if len(text) == len(data) else ''} [|http]")
+        lines.append(f"{rest if len(text) == len(data) - cut else ''} [|http]")
     if not verbose:
         return f": HTTP: {lines[0]}"
     return f": HTTP, length: {len(data)}" + "".join(f"\n\t{line}" for line in lines)
@@ -162,6 +162,8 @@ class LinePrinter:
         self._quiet = quiet
         self._checksums = checksums
         self._all_vxlan = all_vxlan
+        # Bytes at the end of the next frame that are beyond the snapshot length.
+        self.cut = 0
 
     def line(self, frame: bytes, *, ethernet: bool, depth: int = 0) -> str:
         """A frame, or a bare IPv4 packet."""
@@ -199,7 +201,7 @@ class LinePrinter:
             ip = ipv4.Ipv4.parse(packet)
         except WireError:
             return describe_packet(packet)
-        is_whole = missing <= 0 and not ipv4.is_fragment(packet)
+        is_whole = missing <= 0 and not self.cut and not ipv4.is_fragment(packet)
         text = "" if self._links else "IP "
         if self._verbose:
             bits = ((ipv4.MF, "+"), (ipv4.DF, "DF"))
@@ -243,6 +245,8 @@ class LinePrinter:
 
     def _tcp(self, ip: ipv4.Ipv4, seen: Seen, text: str, verifies: bool) -> str:
         data = payload_of(seen.packet)
+        if self.cut > len(data):
+            return " [|tcp]"
         if self._quiet:
             return f"tcp {len(data)}"
         details = ""
@@ -255,7 +259,7 @@ class LinePrinter:
         text = text.replace("]", f"]{details}", 1)
         if self._numbers is not None:
             text = self._numbers.relative(text, seen)
-        return text + describe_http(data, seen, self._verbose)
+        return text + describe_http(data, seen, self._verbose, self.cut)
 
     def _udp(self, seen: Seen, text: str, depth: int) -> str:
         data = payload_of(seen.packet)
@@ -267,7 +271,7 @@ class LinePrinter:
                 inner = self.line(outer.frame, ethernet=True, depth=depth + 1)
                 return f"VXLAN, flags [I] (0x08), vni {outer.vni}\n{inner}"
         if DNS_PORT in (seen.sport, seen.dport):
-            return describe_dns(data, self._verbose) or text
+            return " [|domain]" if self.cut else describe_dns(data, self._verbose) or text
         return text
 
 

@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 SNAPSHOT: Final = 262144
 # Packets that wait to be printed; further ones are dropped, as when the kernel's buffer is full.
 MAX_WAITING: Final = 4096
-# With a shorter snapshot, the real tool truncates its description of ordinary packets.
-MIN_DECODED: Final = 1500
+# With a shorter snapshot, the real tool truncates its description of ordinary headers.
+MIN_DECODED: Final = 96
 _LINKTYPE_ETHERNET, _LINKTYPE_RAW, _LINKTYPE_COOKED = 1, 101, 276
 _COOKED_HEADER_LEN: Final = 20
 _PACKET_KINDS: Final = {0: "In", 1: "B", 2: "M", 4: "Out"}
@@ -259,6 +259,7 @@ class _Capture:
             lengths = (min(len(data), size), len(data))
             self._write(struct.pack("<IIII", seconds, rest, *lengths) + data[:size])
             return
+        self._printer.cut = max(0, len(data) - size)
         if is_any:
             text = self._cooked_line(caught)
         else:

@@ -1,0 +1,52 @@
+"""``ip -color`` for links, addresses, routes and neighbours."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.shell.context import ByteSink
+
+_IP: Final = r"\d+\.\d+\.\d+\.\d+"
+_MAC: Final = r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}"
+_RED, _GREEN, _YELLOW, _MAGENTA, _CYAN = 31, 32, 33, 35, 36
+# The first group of each pattern gets the color.  As in iproute2, some include the next spaces.
+_PARTS: Final = (
+    (_CYAN, r"^\d+: (\S+: )"),
+    (_CYAN, r"\bdev (\S+ )"),
+    (_CYAN, r"^(\S+ +)(?=(?:UP|DOWN|UNKNOWN|LOWERLAYERDOWN) )"),
+    (_GREEN, r"(?<= )(UP +)"),
+    (_RED, r"(?<= )(DOWN +)"),
+    (_YELLOW, rf"(?<=link/ether )({_MAC})"),
+    (_YELLOW, rf"(?<=link/loopback )({_MAC})"),
+    (_YELLOW, rf"(?<=brd )({_MAC})"),
+    (_YELLOW, rf"(?<= )({_MAC} )(?!brd)"),
+    (_MAGENTA, rf"^(?:[a-z]+ )?({_IP}(?:/\d+)? )"),
+    (_MAGENTA, rf"\b(?:via|src|brd) ({_IP} )"),
+    (_MAGENTA, rf"(?<= )({_IP})/"),
+)
+
+
+def colored(line: str) -> str:
+    """Add the escape sequences to one line of output."""
+    found: dict[int, tuple[int, int]] = {}
+    for color, pattern in _PARTS:
+        for match in re.finditer(pattern, line):
+            found.setdefault(match.start(1), (match.end(1), color))
+    for start, (end, color) in sorted(found.items(), reverse=True):
+        line = f"{line[:start]}\x1b[{color}m{line[start:end]}\x1b[0m{line[end:]}"
+    return line
+
+
+class ColoredOutput:
+    """Colors what is written, which must be whole lines."""
+
+    def __init__(self, sink: ByteSink) -> None:
+        self._sink = sink
+
+    def write(self, data: bytes) -> None:
+        self._sink.write("\n".join(map(colored, data.decode().split("\n"))).encode())
+
+    async def drain(self) -> None:
+        await self._sink.drain()
