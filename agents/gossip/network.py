@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 from podwire.agents.gossip.core.settings import PROFILES
 from podwire.agents.pod_network import Network, require_subnets
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.faults import GOSSIP
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -21,6 +20,8 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
 
 
+# The unit of the daemon.
+GOSSIP: Final = "gossip"
 # A generated key has so many octets, as those of ``serf keygen``.
 KEY_SIZES: Final = (16, 24, 32)
 # A restored link is found at the next probe.

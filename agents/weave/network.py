@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.pod_network import Network
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.faults import WEAVE, WEAVE_NPC
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -17,6 +16,9 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
 
+# The units of the router and of the policy controller.
+WEAVE: Final = "weave"
+WEAVE_NPC: Final = "weave-npc"
 TOGETHER: Final = "together"
 IN_ORDER: Final = "inOrder"
 # What upstream sets for its fast data path, so what real clusters show.

@@ -37,10 +37,6 @@ KUBELET: Final = "kubelet"
 FLANNELD: Final = "flanneld"
 BIRD: Final = "bird"
 FELIX: Final = "felix"
-WEAVE: Final = "weave"
-WEAVE_NPC: Final = "weave-npc"
-GOSSIP: Final = "gossip"
-DAEMONS: Final = (KUBELET, KUBE_PROXY, FLANNELD, BIRD, FELIX, WEAVE, WEAVE_NPC, GOSSIP)
 DNS: Final = "dns"
 _DNS_PORT: Final = 53
 

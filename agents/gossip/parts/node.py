@@ -30,6 +30,7 @@ from podwire.agents.gossip.core.subnets import Known, SubnetPlan, known_subnets
 from podwire.agents.gossip.core.tags import NodeTags, parse_tags
 from podwire.agents.gossip.daemon import Directory, GossipDaemon
 from podwire.agents.gossip.host import HostSockets
+from podwire.agents.gossip.network import GOSSIP
 from podwire.agents.gossip.parts.command import SERF
 from podwire.agents.gossip.parts.dataplane import TUNNEL, Dataplane
 from podwire.agents.gossip.parts.planned import planned_members
@@ -42,7 +43,6 @@ from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
-from podwire.emulator.net.faults import GOSSIP
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:

@@ -33,7 +33,7 @@ from podwire.agents.weave.core.status import ipam_status
 from podwire.agents.weave.daemon import MeshDaemon
 from podwire.agents.weave.http_api import PORT as API_PORT
 from podwire.agents.weave.http_api import make_app
-from podwire.agents.weave.network import IN_ORDER
+from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.agents.weave.node_addresses import NodeAddresses
 from podwire.agents.weave.parts.command import weave_command
 from podwire.agents.weave.parts.dataplane import BRIDGE, Dataplane
@@ -44,7 +44,6 @@ from podwire.emulator.base.errors import PeerError, UsageError
 from podwire.emulator.base.files.kept_file import KeptFile
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
-from podwire.emulator.net.faults import WEAVE, WEAVE_NPC
 from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:

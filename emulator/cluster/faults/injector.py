@@ -20,7 +20,6 @@ from podwire.emulator.cluster.faults.targets import (
 )
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.net.faults import (
-    DAEMONS,
     DNS,
     DNS_PODS,
     INCIDENTS,
@@ -111,7 +110,12 @@ def ineffective_setting(impairment: Impairment, prefix: str = "") -> str:
 
 def is_program(name: str) -> bool:
     """Return whether a name has the form of a program's, such as ``node-1/kube-proxy``."""
-    return name in (DNS, KUBE_PROXY) or name.partition("/")[2] in DAEMONS
+    _, slash, daemon = name.partition("/")
+    if not slash:
+        return name in (DNS, KUBE_PROXY)
+    return daemon in (KUBELET, KUBE_PROXY) or any(
+        daemon in networks.find(network).units for network in networks.NAMES
+    )
 
 
 def check_process_fault(name: str, kind: str, delay_s: float) -> None:
