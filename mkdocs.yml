@@ -69,6 +69,7 @@ nav:
       - compare.md
       - faults.md
       - incidents.md
+      - system-pods.md
       - dns.md
       - access.md
       - dashboard.md

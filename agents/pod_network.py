@@ -34,7 +34,9 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.core.sandbox import PodNetwork
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
+    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node.units.unit import Unit
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.host.role import RoleEnv
@@ -153,6 +155,10 @@ class Network:
     def control_plane(self) -> ControlPlaneNetwork:
         """Create the part of the network that runs in the control plane."""
         return ControlPlaneNetwork()
+
+    def system_pod(self) -> SystemPod | None:
+        """Describe the DaemonSet that runs ``units`` with ``systemPods: true``; None for none."""
+        return None
 
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Delete a node's keys from etcd after ``podwire nodes remove`` has stopped it.
@@ -308,6 +314,17 @@ class NodeNetwork:
 
         ``run`` continues during this call, for at most one second.
         """
+
+    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
+        """Apply the ConfigMap of ``Network.system_pod`` before the daemons start.
+
+        Returns the edited settings that have no effect; UsageError makes the container fail.
+        """
+        return ()
+
+    def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
+        """Return the commands in ``Network.system_pod``; ``unit`` finds a daemon's state."""
+        return self.commands
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """Called when other nodes are added, change their addresses (``up``) or are removed."""

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
+    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fields import Fields
@@ -174,6 +175,12 @@ class Calico(Network):
         from podwire.agents.calico.parts.control_plane import CalicoControlPlane
 
         return CalicoControlPlane()
+
+    def system_pod(self) -> SystemPod:
+        """The DaemonSet calico-node."""
+        from podwire.agents.calico.parts.system_pod import system_pod
+
+        return system_pod()
 
     @classmethod
     def variants(cls, subnet_length: int) -> Mapping[str, Mapping[str, Any]]:

@@ -15,7 +15,7 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
@@ -24,7 +24,7 @@ from podwire.agents.flannel.core.backend import (
     desired_link,
     link_actions,
 )
-from podwire.agents.flannel.core.config import NetworkConfig, parse_network_config
+from podwire.agents.flannel.core.config import BackendConfig, NetworkConfig, parse_network_config
 from podwire.agents.flannel.core.lease import Lease, LeaseAttrs, format_vxlan_data
 from podwire.agents.flannel.core.leaser import RACE_RETRIES, Create, SubnetLeaser
 from podwire.agents.flannel.core.rules import RuleSet, forward_rules, masquerade_rules
@@ -112,6 +112,8 @@ class FlannelConfig:
     reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
     # Gets the value of the node's lease when the subnet file is written.
     on_lease: Callable[[LeaseAttrs], None] = lambda attrs: None
+    # Replaces the backend of the network configuration in etcd.
+    backend: BackendConfig | None = None
 
     def __post_init__(self) -> None:
         """Check the margin as flannel does."""
@@ -204,7 +206,8 @@ class _Flanneld:
         while True:
             try:
                 data = await self._registry.network_config()
-                return parse_network_config(data, self._config.behavior)
+                network = parse_network_config(data, self._config.behavior)
+                return replace(network, backend=self._config.backend or network.backend)
             except (UsageError, EtcdError, OSError) as error:
                 # Logged once, not on every retry: it may be written later.
                 if str(error) != last_logged:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     import random
     from collections.abc import Mapping, Sequence
 
+    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fields import Fields
@@ -145,6 +146,12 @@ class Flannel(Network):
         return FlannelControlPlane(
             self.configuration, self.reservations, network_policies=self.network_policies
         )
+
+    def system_pod(self) -> SystemPod:
+        """The DaemonSet kube-flannel-ds."""
+        from podwire.agents.flannel.parts.system_pod import system_pod
+
+        return system_pod(self.configuration)
 
     async def release_node(self, etcd: EtcdClient, ip: int) -> None:
         """Release the node's lease, which would otherwise keep its routes for up to 24 hours."""

@@ -12,9 +12,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
     from pathlib import Path
 
+    from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
     from podwire.emulator.base.eras import KubeletBehavior, Tools
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.userland.workloads.image import PulledImage
 
 KUBELET_PORT: Final = 10250
 # Reason and message of a node's condition NetworkUnavailable once Kubernetes' own route controller
@@ -83,6 +85,8 @@ class KubeletConfig:
     image_names: Path | None = None
     # Folders of this machine below which real containers may mount a hostPath.
     host_paths: tuple[str, ...] = ()
+    # Returns the image of a container that runs daemons of the node; None for other containers.
+    system_image: Callable[[PodSpec, ContainerSpec], PulledImage | None] | None = None
 
     def read_resolv_conf(self) -> str:
         """The node's /etc/resolv.conf (upstream's --resolv-conf), "" without one."""

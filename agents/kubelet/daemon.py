@@ -144,6 +144,11 @@ class Kubelet:
         """What it knows of Services; DNS pods on this node answer from the same."""
         return self._services
 
+    @property
+    def content(self) -> PodContent:
+        """The objects that its pods refer to."""
+        return self._runtime.content
+
     def find(self, namespace: str, name: str) -> PodWorker | None:
         """The worker of a pod."""
         return self.workers.get(f"{namespace}/{name}")

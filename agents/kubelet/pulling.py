@@ -32,6 +32,9 @@ async def pull_image(
     ``record_event`` writes an event, ``while_wanted`` cancels a pull when its pod is deleted.
     """
     events, now = node.config.behavior.events, node.role.clock.time
+    if node.config.system_image is not None and (own := node.config.system_image(pod, spec)):
+        record_event("Normal", "Pulled", texts.already_present(spec.image), spec)
+        return own
     name = full_name(spec.image)
     present = node.images.get(name)
     if present is None and name in map(full_name, node.config.images):

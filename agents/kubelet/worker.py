@@ -97,6 +97,12 @@ class PodWorker:
         self._removed = True
         self._resync()
 
+    def end_backoff(self, name: str) -> None:
+        """Restart a container that has crashed without further delay."""
+        state = self.record.container(name)
+        state.next_try_at = state.backoff_s = 0.0
+        self._wake.set()
+
     def _resync(self) -> None:
         self._wake.set()
         self._stopper.resync()

@@ -51,7 +51,7 @@ class Proxier:
 
     def __init__(self, namespace: NodeNamespace, node: NodeConfig) -> None:
         self._netfilter = namespace.netfilter
-        for name, value in CONNTRACK_SYSCTLS.items():
+        for name, value in CONNTRACK_SYSCTLS.items() if node.sysctls is None else node.sysctls:
             namespace.sysctl[name] = value
         if namespace.sysctl.get(settings.TCP_BE_LIBERAL):
             node = replace(node, tcp_be_liberal=True)

@@ -84,6 +84,8 @@ class NodeConfig:
     era: Era = MODERN
     # What kube-proxy programs.
     proxy_mode: Mode = "iptables"
+    # The network daemons run only while their pods do.
+    system_pods: bool = False
     # Names outside the cluster are resolved by the host, or by a server that the host can reach.
     external_dns: bool | tuple[str, int] = False
     # Without one, the node gets faults only through its control socket.

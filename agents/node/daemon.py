@@ -78,7 +78,7 @@ class Node:
         if services.units:
             from podwire.agents.node.units.commands import unit_commands  # few nodes get a shell
 
-            commands |= unit_commands(services.units, services.faults.change_program)
+            commands |= unit_commands(services.units, services.change_unit)
         streams["processes"] = services.processes
         return root_shell(config, self.env, self.kernel, self.uplink.network, commands, **streams)
 

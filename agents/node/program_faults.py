@@ -27,6 +27,13 @@ class ProgramFaults:
         self._node = node
         self._now = now
         self._units: dict[str, Unit] = {}
+        self._faults: dict[str, ProcessFault] = {}
+        # Programs that are stopped because their pod does not run.
+        self.held: set[str] = set()
+        # By program: the reports of readiness that wait for ``report``.
+        self._deferred: dict[str, list[Callable[[str], None]]] = {}
+        # Gets the name of a program whose crash has ended.
+        self.on_healed: Callable[[str], None] = lambda name: None
 
     def unit(self, name: str) -> Unit:
         """Return the state of a program."""
@@ -42,15 +49,55 @@ class ProgramFaults:
             if isinstance(fault, ProcessFault) and fault.machine == self._node and fault.program
         ]
         own.sort(key=lambda fault: (fault.kind in (CRASH, STOP), fault.kind == HANG))
-        faults = {fault.program: fault for fault in own}
-        for name in self._units | faults:
-            self.unit(name).set_fault(faults.get(name))
+        crashed = [*filter(self.is_crashed, self._faults)]
+        self._faults = {fault.program: fault for fault in own}
+        for name in self._units | self._faults:
+            self._update(name)
+            if name in crashed and not self.is_crashed(name):
+                self.on_healed(name)
+
+    def _update(self, name: str) -> None:
+        stopped = ProcessFault(STOP, program=name)
+        self.unit(name).set_fault(stopped if name in self.held else self._faults.get(name))
+
+    def has_fault(self, name: str) -> bool:
+        """Return whether a fault affects a program."""
+        return name in self._faults
+
+    def is_crashed(self, name: str) -> bool:
+        """Return whether a fault keeps a program down."""
+        return name in self._faults and self._faults[name].kind in (CRASH, STOP)
+
+    def hold(self, name: str, *, is_held: bool) -> None:
+        """Stop a program without a fault, or let it run again."""
+        if is_held:
+            self.held.add(name)
+        else:
+            self.held.discard(name)
+        self._update(name)
+
+    def defer_report(self, name: str) -> None:
+        """Make the node wait for a stopped program until ``report``, as it is about to start."""
+        self._deferred[name] = []
+
+    def report(self, name: str) -> None:
+        """Stop waiting for a program if it still does not run."""
+        unit = self.unit(name)
+        for on_ready in self._deferred.pop(name, ()):
+            if unit.fault is not None:
+                on_ready(str(unit.fault))
+
+    def _report_down(self, unit: Unit, on_ready: Callable[[str], None]) -> None:
+        if unit.name in self._deferred:
+            self._deferred[unit.name][:] = [on_ready]
+        else:
+            on_ready(str(unit.fault))
 
     async def until_startable(self, name: str, on_ready: Callable[[str], None]) -> None:
         """Wait while a program is down or hangs; the node does not wait for it."""
         unit = self.unit(name)
         if not unit.gate.is_open:
-            on_ready(str(unit.fault))
+            self._report_down(unit, on_ready)
             await unit.gate.until_open()
 
     async def supervise(
@@ -74,7 +121,7 @@ class ProgramFaults:
             if fault is None:
                 await _run_until(program(on_ready), changed)
                 continue
-            on_ready(str(fault))  # the node must not wait for it
+            self._report_down(unit, on_ready)  # the node must not wait for it
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(fault.delay_s or None):
                     await changed.wait()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.cni.portmap import WithHostPorts
 from podwire.agents.kubelet.daemon import run_kubelet
@@ -21,22 +21,26 @@ from podwire.agents.pod_network import LEAVE_S, Machine
 from podwire.emulator.base.notices import ETCD
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import KUBE_PROXY, KUBELET
+from podwire.emulator.userland.shell.options import OptionError
 from podwire.emulator.userland.shell.processes import Processes
 from podwire.etcd.client import EtcdClient
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Coroutine, Iterable
 
     from podwire.agents.kubelet.daemon import Kubelet
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
+    from podwire.agents.node.system_pods.pods import SystemPods
     from podwire.agents.node.uplink import Uplink
     from podwire.agents.pod_network import NodeNetwork
     from podwire.emulator.host.linux.host_namespaces import HostNamespaces
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.net.faults import ProcessFault
     from podwire.emulator.net.stack.kernel import Kernel
 
 KUBERNETES: Final = ("kubelet", "kube-proxy")
+SYSTEM_PODS: Final = "system-pods"
 
 
 class Services:
@@ -57,6 +61,7 @@ class Services:
         self.processes = Processes()
         self.pods: NodeNetwork | None = None
         self.kubelet: Kubelet | None = None
+        self._system_pods: SystemPods | None = None
         self.is_ready = False
         self.waiting_for = set(KUBERNETES if config.has_kubelet and config.runs_kubernetes else ())
         self.applied = Applied(env.clock)
@@ -108,6 +113,8 @@ class Services:
     async def _run_daemons(self, pods: NodeNetwork) -> None:
         config, uplink = self._config, self._uplink
         async with asyncio.TaskGroup() as group:
+            if config.system_pods and config.runs_kubernetes:
+                group.create_task(self._use_system_pods(pods), name="node.system-pods")
             group.create_task(uplink.run(), name="node.uplink")
             group.create_task(pods.run(self._daemon_env), name="node.network")
             if not config.runs_kubernetes:
@@ -121,6 +128,27 @@ class Services:
                 await until_others_are_used(config.kubeconfig_of("kubeadm"), uplink.servers)
             group.create_task(self._run_kubelet(pods), name="kubelet")
             group.create_task(self._speaker.run(), name="node.speaker")
+
+    def _use_system_pods(self, pods: NodeNetwork) -> Coroutine[Any, Any, None]:
+        """Stop the daemons until their pods start them; returns the task that waits for that."""
+        from podwire.agents.node.system_pods.pods import SystemPods
+
+        system = self._system_pods = SystemPods(
+            self._config, self._kernel, self.faults, pods, self._proxy_node()
+        )
+        self.waiting_for.add(SYSTEM_PODS)
+        self._has_rules.set()  # the kubelet starts kube-proxy
+        on_ready = self._daemon_env(SYSTEM_PODS).on_ready
+        return system.start(self._uplink.servers, on_ready, gathers=self._env.gathers)
+
+    async def change_unit(
+        self, name: str, ended: tuple[str, ...], added: ProcessFault | None
+    ) -> None:
+        """Start or stop a daemon for systemctl; only its pod can start a daemon that has one."""
+        programs = self.faults.programs
+        if added is None and name in programs.held and not programs.is_crashed(name):
+            raise OptionError(f"{name} has no running pod on this node; check its DaemonSet")
+        await self.faults.change_program(name, ended, added)
 
     def _daemon_env(self, name: str) -> RoleEnv:
         def ready(info: str) -> None:
@@ -157,18 +185,21 @@ class Services:
             unit_env=lambda name, env: self.faults.programs.unit(name).attach(env),
         )
 
-    async def _run_kubeproxy(self) -> None:
-        config, uplink = self._config, self._uplink
-        node = ProxyNode(
+    def _proxy_node(self) -> ProxyNode:
+        config = self._config
+        return ProxyNode(
             config.kubernetes_name,
             format_ip(config.ip),
             cluster_cidr=config.pod_network.pod_cidr,
             behavior=config.era.kube_proxy,
             mode=config.proxy_mode,
         )
+
+    async def _run_kubeproxy(self) -> None:
+        config, uplink, system = self._config, self._uplink, self._system_pods
         proxy = KubeProxyConfig(
             config.kubeconfig_of("kube-proxy"),
-            node,
+            self._proxy_node(),
             on_node_ports=uplink.host_ports.set_node_ports,
             on_external_ports=uplink.host_ports.set_external_ports,
             on_applied=self.applied.rules_applied,
@@ -179,7 +210,8 @@ class Services:
         env = self.units[KUBE_PROXY].attach(self._daemon_env("kube-proxy"))
 
         async def run(on_ready: Callable[[str], None]) -> None:
-            await run_kubeproxy(proxy, dataclasses.replace(env, on_ready=on_ready), self._kernel)
+            current = proxy if system is None else dataclasses.replace(proxy, node=system.proxy)
+            await run_kubeproxy(current, dataclasses.replace(env, on_ready=on_ready), self._kernel)
 
         await self.faults.programs.run(KUBE_PROXY, run, env.on_ready)
 
@@ -194,6 +226,8 @@ class Services:
             self.host_namespaces,
             self.faults,
         )
+        if self._system_pods is not None:
+            kubelet = dataclasses.replace(kubelet, system_image=self._system_pods.image_of)
         # The containers are tasks of the kubelet, so a fault only closes its gate.
         env = self.units[KUBELET].attach(self._daemon_env("kubelet"))
         await self.faults.programs.until_startable(KUBELET, env.on_ready)
@@ -213,6 +247,8 @@ class Services:
         self.units[KUBELET].on_restart = kubelet.node.register_again
         self.units[KUBELET].on_end = kubelet.server.abort_requests
         self.faults.watch(kubelet)
+        if self._system_pods is not None:
+            self._system_pods.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
         kubelet.services.add_handler(self._speaker.service_changed)
 

@@ -12,6 +12,7 @@ from podwire.emulator.base.errors import UsageError
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.net.addr import Prefix
@@ -122,6 +123,12 @@ class Weave(Network):
         from podwire.agents.weave.parts.control_plane import WeaveControlPlane
 
         return WeaveControlPlane()
+
+    def system_pod(self) -> SystemPod:
+        """The DaemonSet weave-net."""
+        from podwire.agents.weave.parts.system_pod import system_pod
+
+        return system_pod()
 
     @classmethod
     def demonstrate(cls, demo: Demo, cluster: Mapping[str, Any], pods: Sequence[Any]) -> None:

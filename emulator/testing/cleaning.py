@@ -31,8 +31,8 @@ NODE_KEYS: Final = PREFIX + b"minions/"
 # Kinds that make others again, and what can only go when it is empty.
 OWNERS: Final = ("deployments", "daemonsets", "statefulsets", "replicasets", "cronjobs", "jobs")
 LAST: Final = ("namespaces", "customresourcedefinitions")
-# These go by themselves, or belong to no test.  So do pods in kube-system: those of cluster
-# DNS are made again when one is lost.
+# These go by themselves, or belong to no test.  So do pods in kube-system and kube-flannel,
+# which are recreated when one is lost.
 LEFT_ALONE: Final = ("events", "leases", "endpoints", "endpointslices")
 TIMEOUT_S: Final = 30.0
 POLL_S: Final = 0.01
@@ -133,7 +133,7 @@ def parse_key(key: str) -> Stored | None:
         start = f"{PREFIX.decode()}{kind.directory}/"
         if kind.stored and key.startswith(start) and kind.plural not in LEFT_ALONE:
             names = key.removeprefix(start).split("/")
-            if names[0] == "kube-system" and kind.plural == "pods":
+            if names[0] in ("kube-system", "kube-flannel") and kind.plural == "pods":
                 return None
             if len(names) == 1 + kind.namespaced:
                 resource = Resource(

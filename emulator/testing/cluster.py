@@ -30,7 +30,8 @@ class Cluster(ClusterPrograms, ClusterFaults):
     options of ``podwire up``: ``nodes`` is the number of nodes (default 3), ``network`` the pod
     network (default ``"flannel"``), and ``era`` the period of the emulated node software
     (``"modern"``, the default, ``"2018"`` or ``"2017"``).  ``dns=False`` omits cluster DNS, and
-    ``rbac=True`` enforces roles and bindings.
+    ``rbac=True`` enforces roles and bindings.  ``system_pods=True`` runs kube-proxy and the
+    network's daemons as DaemonSets.
 
     ``clients`` is the number of machines outside the cluster, and ``zones`` the number of zones, or
     a mapping such as ``{"count": 2, "delay": "10ms"}``.

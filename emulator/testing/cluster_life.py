@@ -56,6 +56,7 @@ class ClusterLife:
         rbac: bool = False,
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
+        system_pods: bool = False,
         time: Literal["real", "virtual"] = "real",
     ) -> None:
         self.name = name or f"test-{secrets.token_hex(4)}"
@@ -75,6 +76,7 @@ class ClusterLife:
                 zones=zones,
                 dns=None if dns else False,
                 rbac=rbac,
+                system_pods=system_pods,
                 control_traffic="host" if file is None else None,
             )
             self._machines = Simulated(spec)
@@ -84,6 +86,7 @@ class ClusterLife:
             words += [] if zones is None else [_zones_option(zones)]
             words += [] if dns else ["--no-dns"]
             words += ["--rbac"] if rbac else []
+            words += ["--system-pods"] if system_pods else []
             # As the host's traffic, requests to the API server take half of a node's start.
             words += ["--control-traffic=host"] if file is None else [os.fspath(file)]
             self._machines = Processes(self.name, words)

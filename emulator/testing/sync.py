@@ -79,12 +79,13 @@ class SyncCluster:
         rbac: bool = False,
         clients: int | None = None,
         zones: int | Mapping[str, Any] | None = None,
+        system_pods: bool = False,
         cluster: Cluster | None = None,
     ) -> None:
         """Prepare a new cluster, or wrap the running ``cluster``."""
         settings = (file, nodes, network, name, era, clients, zones)
         is_configured = any(each is not None for each in settings) or rbac or not dns
-        if cluster is not None and is_configured:
+        if cluster is not None and (is_configured or system_pods):
             raise UsageError(
                 "SyncCluster(cluster=…) wraps a running cluster and takes no other arguments; "
                 "pass them to that Cluster"
@@ -100,6 +101,7 @@ class SyncCluster:
             rbac=rbac,
             clients=clients,
             zones=zones,
+            system_pods=system_pods,
         )
         self._loop: asyncio.AbstractEventLoop  # made when the thread starts
         self._thread = threading.Thread(target=self._run_loop, name="podwire", daemon=True)

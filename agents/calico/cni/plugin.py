@@ -166,6 +166,10 @@ class CalicoCni:
         if not target.exists():
             _write(target, default_conf(node))
 
+    def install(self, mtu: int) -> None:
+        """Overwrite the network configuration, as install-cni does in each new calico-node pod."""
+        _write(self._root / CONF_FILE, default_conf(self._node, mtu))
+
     def ready(self) -> str | None:
         """None when pods can be connected, else the message of the container runtime."""
         wanted = (self._root / CONF_FILE, self._root / NODENAME_FILE)

@@ -56,6 +56,8 @@ class FelixConfig:
     vxlan_source_ports: tuple[int, int] = (0, 0)
     min_sync_s: float = 0.02
     resync_s: float = 30.0
+    # FELIX_IPINIPMTU and FELIX_VXLANMTU.
+    tunnel_mtu: int = 0
 
 
 async def run_felix(
@@ -222,7 +224,8 @@ class _Felix:
         ns = self._ns
         nic = ns.devices.get(self._config.nic)
         addresses = tuple(sorted({each.ip for each in ns.addrs()}))
-        return Host(self._config.nic, nic.mtu if nic is not None else 1500, addresses)
+        mtu = nic.mtu if nic is not None else 1500
+        return Host(self._config.nic, mtu, addresses, self._config.tunnel_mtu)
 
     def _log_error(self, text: str) -> None:
         """Log an error; a repeated one only at level DEBUG."""

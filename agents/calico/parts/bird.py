@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.bfd_daemon import BfdDaemon
     from podwire.agents.bird.core.config import SpeakerConfig
     from podwire.agents.bird.core.events import Event
+    from podwire.agents.bird.core.states import State
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.observers import BmpClient, MrtLog, Taps
     from podwire.agents.calico.network import Calico
@@ -115,6 +116,13 @@ class NodeBird:
             recover, self._has_run = self._has_run, True
             await self._run_once(env, recover=recover)
             await asyncio.sleep(RESPAWN_S)
+
+    def sessions(self) -> dict[str, State] | None:
+        """Return the state of each enabled session by neighbour; None if bird does not run."""
+        if self._daemon is None:
+            return None
+        peers = (each for each in self._daemon.speaker.peers.values() if not each.config.disabled)
+        return {format_ip(peer.config.neighbor): peer.state for peer in peers}
 
     def prepare_kill(self) -> None:
         """End the sessions without a NOTIFICATION, as the death of the process would."""

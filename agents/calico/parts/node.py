@@ -48,13 +48,15 @@ from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 from podwire.etcd.client import EtcdError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.calico.cni.core.conf import PodLike
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
+    from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine
     from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.userland.shell.context import Command
 
 # Between attempts of calico-node's startup while etcd fails.
 RETRY_S: Final = 0.2
@@ -97,7 +99,8 @@ class CalicoNetwork(NodeNetwork):
             notices=env.server(API_SERVER),
             network=machine.servers,
         )
-        self.plugin = CalicoCni(
+        self._tunnel_mtu = 0
+        self.plugin = self._cni = CalicoCni(
             kernel,
             config.root,
             config.kubernetes_name,
@@ -209,7 +212,8 @@ class CalicoNetwork(NodeNetwork):
 
         async def run(supervised: RoleEnv) -> None:
             own = dataclasses.replace(supervised, on_ready=programmed)
-            await run_felix(felix, own, machine.kernel, self._datastore, self._mirror)
+            current = dataclasses.replace(felix, tunnel_mtu=self._tunnel_mtu)
+            await run_felix(current, own, machine.kernel, self._datastore, self._mirror)
 
         await machine.supervise(FELIX, dataclasses.replace(env, on_ready=ready), run, None)
 
@@ -246,6 +250,22 @@ class CalicoNetwork(NodeNetwork):
     def _node_changed(self, keys: tuple[str, ...]) -> None:
         if self._node_key in keys and self._programmed.is_set():
             self._machine.annotations_changed()
+
+    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
+        """Apply ``veth_mtu`` to the tunnels and to new pods."""
+        from podwire.agents.calico.parts.system_pod import read_mtus
+
+        nic = self._machine.kernel.root.device(self._machine.nic)
+        mtu, self._tunnel_mtu = read_mtus(data, self._settings, nic.mtu)
+        self._cni.install(mtu)
+        return ()
+
+    def pod_commands(self, unit: Callable[[str], Unit]) -> Mapping[str, Command]:
+        """The node's commands, and ``calico-node``."""
+        from podwire.agents.calico.parts.system_pod import calico_node_command
+
+        probe = calico_node_command(unit, self._bird, self._programmed.is_set)
+        return {**self.commands, "calico-node": probe}
 
     def annotations(self) -> Mapping[str, str]:
         """The addresses of Calico's Node, from when pods can start: one write reports both."""

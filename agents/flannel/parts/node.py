@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import functools
 from typing import TYPE_CHECKING, Final
 
@@ -20,6 +21,7 @@ from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.agents.flannel.core.config import BackendConfig
     from podwire.agents.flannel.core.lease import LeaseAttrs
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
@@ -60,6 +62,18 @@ class FlannelNetwork(NodeNetwork):
         self._written_at = 0
         self._annotations: Mapping[str, str] = {}
         self._subnet_file = machine.config.root / SUBNET_FILE
+        self._backend: BackendConfig | None = None
+
+    def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
+        """Take the backend from net-conf.json."""
+        from podwire.agents.flannel.parts.system_pod import read_backend
+
+        machine = self._machine
+        installed = machine.config.pod_network.system_pod()
+        assert installed is not None
+        mtu = machine.kernel.root.device(machine.nic).mtu
+        self._backend, ignored = read_backend(data, installed.data, mtu)
+        return ignored
 
     def annotations(self) -> Mapping[str, str]:
         """The public address and the backend of flanneld's lease."""
@@ -105,6 +119,7 @@ class FlannelNetwork(NodeNetwork):
         await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)
 
     async def _run_flanneld(self, flannel: FlannelConfig, env: RoleEnv) -> None:
+        flannel = dataclasses.replace(flannel, backend=self._backend)
         while True:
             try:
                 await run_flannel(flannel, env, self._machine.kernel)

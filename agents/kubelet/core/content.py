@@ -134,6 +134,11 @@ class PodContent:
             except (HostPathError, OSError) as error:
                 raise VolumeError(name, str(error)) from None
 
+    def config_map(self, pod: PodSpec, name: str) -> dict[str, str] | None:
+        """The data of a ConfigMap as the pod sees it; None if the pod does not refer to it."""
+        found = self._objects.get(pod.uid, {}).get(("configmap", name))
+        return None if found is None else text_data(found, "configmap")
+
     async def logins(self, pod: PodSpec) -> tuple[list[str], list[str]]:
         """The logins in the pod's imagePullSecrets, and the names of those that are missing."""
         found, missing = [], []

@@ -103,7 +103,7 @@ def common_rules(node: NodeConfig) -> Ruleset:
         )
     last = comment("kubernetes service nodeports; NOTE: this must be the last rule in this chain")
     jump = f"-j {names.NODEPORTS}"
-    if node.node_port_addresses:
+    if node.node_port_addresses or not node.has_node_ports:
         for ip in node.node_port_addresses:
             nat.rule(names.SERVICES, last, f"-d {ip}", jump)
     else:

@@ -83,7 +83,7 @@ def new_table(node: NodeConfig) -> Table:
     table = Table(TABLE, "rules for kube-proxy")
     table.sets[CLUSTER_IPS] = AddressSet(comment="Active ClusterIPs")
     table.sets[NODE_PORT_IPS] = AddressSet(comment="IPs that accept NodePort traffic")
-    for ip in node.node_port_addresses or (node.node_ip,):
+    for ip in node.node_port_addresses or (node.node_ip,) * node.has_node_ports:
         table.sets[NODE_PORT_IPS].put(parse_ip(ip), 0)
     table.maps |= {
         NO_ENDPOINT_SERVICES: VerdictMap(

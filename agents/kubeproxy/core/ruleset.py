@@ -46,6 +46,10 @@ class NodeConfig:
     service_cidrs: tuple[Prefix, ...] = ()
     # nf_conntrack_tcp_be_liberal when kube-proxy started.
     tcp_be_liberal: bool = False
+    # False if nodePortAddresses matches no address of the node.
+    has_node_ports: bool = True
+    # What kube-proxy sets when it starts; None for its defaults.
+    sysctls: tuple[tuple[str, int], ...] | None = None
 
     @property
     def masquerades(self) -> bool:

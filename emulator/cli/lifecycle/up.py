@@ -128,6 +128,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="enforce RBAC roles and bindings (default: authenticated clients may do everything)",
     )
     parser.add_argument(
+        "--system-pods",
+        action="store_true",
+        help="run kube-proxy and the network's daemons as DaemonSets, with logs and ConfigMaps",
+    )
+    parser.add_argument(
         "--control-traffic",
         choices=CONTROL_TRAFFIC,
         help="how nodes reach the API server and etcd: over the emulated network (emulated), or "
@@ -351,6 +356,7 @@ def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
         args.control_traffic,
         args.clients,
         args.zones,
+        system_pods=args.system_pods,
     )
     with name_file_in_errors(args.file):
         return request, request.spec()

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cluster.state.credentials import (
+    ADMIN,
     CONTROLLERS,
     KUBELET_CLIENT,
     MASTERS,
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import AsyncGenerator
 
+    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
@@ -156,4 +158,14 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         str(credentials.ca),
         str(credentials.ca.with_suffix(".key")),
         plan.spec.addons,
+        _system_pods(plan),
+        kubeconfig(plan, credentials, ADMIN),
     )
+
+
+def _system_pods(plan: ClusterPlan) -> tuple[SystemPod, ...]:
+    if not plan.spec.system_pods:
+        return ()
+    from podwire.agents.node.system_pods.kube_proxy import system_pods
+
+    return system_pods(plan.spec.network, plan.spec.proxy_mode, plan.spec.era)

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     import socket
 
     from podwire.agents.apiserver.config import ApiServerConfig
+    from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.host.role import RoleEnv
@@ -45,6 +46,9 @@ class ControlPlaneConfig:
     signing_cert: str = ""
     signing_key: str = ""
     addons: Addons = DEFAULT_ADDONS
+    # The DaemonSets to install, and the administrator's access for that.
+    system_pods: tuple[SystemPod, ...] = ()
+    admin: KubeConfig | None = None
 
 
 async def run_controlplane(
@@ -81,6 +85,11 @@ async def run_controlplane(
             run_apiserver(config.apiserver, api_env, listener, inside, local), name="apiserver"
         )
         await serving.wait()
+        if config.system_pods:
+            from podwire.emulator.cluster.components.system_pods import install
+
+            client = inside.client(config.admin or config.controllers)
+            group.create_task(install(config.system_pods, client, env), name="system-pods")
         group.create_task(
             run_controllers(
                 ControllersConfig(

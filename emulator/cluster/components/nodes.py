@@ -202,6 +202,7 @@ def node_config(
         external_dns=plan.spec.external_dns,
         era=plan.spec.era,
         proxy_mode=plan.spec.proxy_mode,
+        system_pods=plan.spec.system_pods,
         relays=tuple(relays),
         labels=node.spec.labels,
         taints=node.spec.taints,

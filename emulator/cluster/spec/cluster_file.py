@@ -146,6 +146,8 @@ class ClusterSpec:
     zones: Zones = NO_ZONES
     # Machines outside the cluster, on the nodes' segment.
     clients: tuple[NodeSpec, ...] = ()
+    # kube-proxy and the network's daemons run as DaemonSets.
+    system_pods: bool = False
 
     @property
     def machines(self) -> tuple[NodeSpec, ...]:
@@ -177,6 +179,7 @@ def load_spec(
     control_traffic: str | None = None,
     clients: int | None = None,
     zones: int | Mapping[str, Any] | None = None,
+    system_pods: bool = False,
     changed_nodes: Sequence[Mapping[str, Any]] = (),
 ) -> ClusterSpec:
     """Parse the text of a cluster file (None: an empty one); the other arguments override fields.
@@ -226,6 +229,7 @@ def load_spec(
     node_names = top.choice("nodeNames", "hostname", NODE_NAMES)
     timings = read_timings(Fields(top.get("timings", {}), "timings"))
     rbac_in_file = top.boolean("rbac", default=False)
+    system_pods_in_file = top.boolean("systemPods", default=False)
     images = Fields(top.get("images", {}), "images")
     source = images.choice("source", BUILT_IN, IMAGE_SOURCES)
     host_paths = read_host_paths(images)
@@ -277,6 +281,7 @@ def load_spec(
         addons,
         zone_spec,
         client_specs,
+        system_pods or system_pods_in_file,
     )
     _check_conflicts(spec)
     return spec

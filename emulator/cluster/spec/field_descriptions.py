@@ -74,6 +74,9 @@ DESCRIPTIONS: Final = {
         "emulated network for up to 5 nodes."
     ),
     "open": "Allow other users of the host to connect to etcd and all other ports.",
+    "systemPods": (
+        "Run kube-proxy and the network's daemons as DaemonSets, with logs and ConfigMaps."
+    ),
     "rbac": "Authorize API requests with Roles and RoleBindings.",
     "dns": "Run cluster DNS.",
     "externalDNS": (

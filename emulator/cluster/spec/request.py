@@ -43,6 +43,7 @@ class Request(NamedTuple):
 
     # All nodes as in a cluster file, after some were added or removed.
     changed_nodes: tuple[Mapping[str, Any], ...] = ()
+    system_pods: bool = False
 
     def spec(self) -> ClusterSpec:
         """The cluster that is asked for; raises UsageError."""
@@ -61,6 +62,7 @@ class Request(NamedTuple):
             control_traffic=self.control_traffic,
             clients=self.clients,
             zones=self.zones,
+            system_pods=self.system_pods,
             changed_nodes=self.changed_nodes,
         )
 

@@ -36,6 +36,7 @@ FIELDS: Final = {
     "node_names": "nodeNames",
     "timings": "timings",
     "addons": "addons",
+    "system_pods": "systemPods",
 }
 IGNORED: Final = frozenset(
     {

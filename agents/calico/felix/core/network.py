@@ -86,7 +86,7 @@ def network_of(state: State) -> Network:
     routes = [route for endpoint in locals_ for route in _routes_of(endpoint)]
     peers: tuple[Peer, ...] = ()
     if me is not None and state.ipip_enabled:
-        mtu = state.settings.ipip_mtu or state.host.nic_mtu - IPIP_OVERHEAD
+        mtu = state.host.tunnel_mtu or state.settings.ipip_mtu or state.host.nic_mtu - IPIP_OVERHEAD
         tunnels.append(Tunnel(IPIP_DEVICE, "ipip", mtu, me.ipip_address))
     if me is not None and state.vxlan_enabled:
         tunnels.append(_vxlan_tunnel(state, me))
@@ -110,7 +110,7 @@ def _vxlan_tunnel(state: State, me: NodeInfo) -> Tunnel:
     return Tunnel(
         VXLAN_DEVICE,
         "vxlan",
-        settings.vxlan_mtu or state.host.nic_mtu - VXLAN_OVERHEAD,
+        state.host.tunnel_mtu or settings.vxlan_mtu or state.host.nic_mtu - VXLAN_OVERHEAD,
         me.vxlan_address,
         me.mac or vtep_mac(me.name),
         settings.vxlan_vni,

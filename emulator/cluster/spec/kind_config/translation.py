@@ -78,6 +78,7 @@ class Translation:
             "network": self._network(networking, pods, settings[first].node_prefix, len(roles)),
             "serviceCIDR": str(services),
             "rbac": True,
+            "systemPods": True,
             # kind has no load balancer, Ingress controller or metrics-server.
             "loadBalancerPool": "none",
             "addons": {"ingress": False, "metrics": False, "storageClass": "standard"},

@@ -1,0 +1,113 @@
+"""The DaemonSet calico-node: its manifest, ``veth_mtu``, and the command of its probes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from podwire.agents.bird.core.states import State
+from podwire.agents.calico.felix.core.model import IPIP_OVERHEAD, VXLAN_OVERHEAD
+from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.net.faults import BIRD, FELIX
+from podwire.emulator.userland.shell.context import Command
+from podwire.emulator.userland.shell.options import OptionError, Syntax
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from podwire.agents.calico.network import Calico
+    from podwire.agents.calico.parts.bird import NodeBird
+    from podwire.agents.node.units.unit import Unit
+    from podwire.emulator.userland.shell.context import ShellContext
+
+CONFIG_MAP: Final = "calico-config"
+MTU_RANGE: Final = range(68, 65536)
+# For this long after BIRD's start, all sessions must be established; later one is enough.
+THRESHOLD_S: Final = 30.0
+CALICO_NODE: Final = Syntax(
+    "bird-ready felix-ready bird-live felix-live",
+    missing="bird6-ready bird6-live threshold-time felix confd startup shutdown init v show-status "
+    "allocate-tunnel-addrs monitor-addresses monitor-token status-reporter bpf best-effort",
+    most=0,
+)
+
+
+def _from_config(name: str, key: str) -> dict[str, Any]:
+    return {"name": name, "valueFrom": {"configMapKeyRef": {"name": CONFIG_MAP, "key": key}}}
+
+
+def system_pod() -> SystemPod:
+    """Describe the pod."""
+    probe = {"exec": {"command": ["/bin/calico-node", "-felix-ready", "-bird-ready"]}}
+    fields = {
+        "env": [
+            _from_config("CALICO_NETWORKING_BACKEND", "calico_backend"),
+            _from_config("FELIX_IPINIPMTU", "veth_mtu"),
+            _from_config("FELIX_VXLANMTU", "veth_mtu"),
+        ],
+        "readinessProbe": {**probe, "periodSeconds": 10, "timeoutSeconds": 10},
+    }
+    container = SystemContainer(
+        "calico-node", "docker.io/calico/node:v3.28.0", ("start_runit",), (BIRD, FELIX), fields
+    )
+    return SystemPod(
+        "calico-node",
+        {"k8s-app": "calico-node"},
+        "calico-node",
+        (container,),
+        config_map=CONFIG_MAP,
+        data={"calico_backend": "bird", "typha_service_name": "none", "veth_mtu": "0"},
+        read_keys=("veth_mtu",),
+        skipped=("upgrade-ipam", "install-cni", "mount-bpffs", "ebpf-bootstrap"),
+    )
+
+
+def read_mtus(data: Mapping[str, str], settings: Calico, nic_mtu: int) -> tuple[int, int]:
+    """Return the MTU of pods, and that of tunnels (0: automatic); raises UsageError."""
+    text = data.get("veth_mtu", "0")
+    mtu = int(text) if text.isascii() and text.isdigit() and len(text) <= 5 else -1
+    if mtu in MTU_RANGE:
+        return mtu, mtu
+    if mtu:
+        raise UsageError(f"{CONFIG_MAP}: veth_mtu must be 0 or from 68 to 65535, not {text!r}")
+    if settings.vxlan_mode != "Never":
+        return nic_mtu - VXLAN_OVERHEAD, 0
+    return nic_mtu - (0 if settings.ipip_mode == "Never" else IPIP_OVERHEAD), 0
+
+
+def calico_node_command(
+    unit: Callable[[str], Unit], bird: NodeBird, is_programmed: Callable[[], bool]
+) -> Command:
+    """Return ``calico-node``, for the health checks of its container."""
+
+    def problem(check: str, now: float) -> str:
+        if check.startswith("felix"):
+            if not unit(FELIX).gate.is_open:
+                return f"felix is not {check.partition('-')[2]}: its health port does not answer"
+            is_late = check == "felix-ready" and not is_programmed()
+            return "felix is not ready: readiness probe reporting 503" if is_late else ""
+        if check == "bird-live":
+            return "bird/confd is not live: bird is not running" * unit(BIRD).gate.is_dead
+        sessions = bird.sessions() if unit(BIRD).gate.is_open else None
+        if sessions is None:
+            return "BIRD is not ready: Error querying BIRD: unable to connect to BIRDv4 socket"
+        down = [peer for peer, state in sessions.items() if state is not State.ESTABLISHED]
+        if down and (len(down) == len(sessions) or now - unit(BIRD).since < THRESHOLD_S):
+            return f"BIRD is not ready: BGP not established with {','.join(down)}"
+        return ""
+
+    async def run(ctx: ShellContext, argv: list[str]) -> int:
+        # Go's flags have one dash or two.
+        words = [f"-{word}" if word[:1] == "-" and word[:2] != "--" else word for word in argv]
+        checks = sorted(CALICO_NODE.parse(words).flags, reverse=True)
+        if not checks:
+            raise OptionError(
+                "only -felix-ready, -bird-ready, -felix-live and -bird-live are emulated"
+            )
+        for check in checks:
+            if text := problem(check, ctx.clock.time()):
+                ctx.err(f"calico/node is not ready: {text}\n")
+                return 1
+        return 0
+
+    return Command(run, usage="calico-node [-felix-ready] [-bird-ready] [-felix-live] [-bird-live]")

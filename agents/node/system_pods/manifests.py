@@ -1,0 +1,120 @@
+"""Describes a system pod, derives its API objects, and finds edits without effect; pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.emulator.kube.apimachinery.objects import Object
+
+SYSTEM_NAMESPACE: Final = "kube-system"
+# The prefix of an annotation of that namespace for each DaemonSet that was installed.
+INSTALLED: Final = "installed.podwire.dev/"
+
+
+@dataclass(frozen=True, slots=True)
+class SystemContainer:
+    """A container, and the node's units that run while it does.
+
+    It exits if its only unit crashes; several units have a supervisor, like runit in calico-node.
+    ``fields`` are further fields of the container's spec.
+    """
+
+    name: str
+    image: str
+    command: tuple[str, ...]
+    units: tuple[str, ...]
+    fields: Mapping[str, Any] = field(default_factory=dict)
+
+    def spec(self) -> Object:
+        """Return the entry of ``spec.containers``."""
+        return {
+            "name": self.name,
+            "image": self.image,
+            "command": [*self.command],
+            "securityContext": {"privileged": True},
+            **self.fields,
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class SystemPod:
+    """A DaemonSet, with the ConfigMap ``config_map`` that has ``data``.
+
+    Its first container reads the keys ``read_keys`` when it starts, and has the ConfigMap at
+    ``mount_path``.  ``skipped`` are the init containers of upstream's manifests, whose work the
+    node does itself.
+    """
+
+    name: str
+    labels: Mapping[str, str]
+    account: str
+    containers: tuple[SystemContainer, ...]
+    namespace: str = SYSTEM_NAMESPACE
+    config_map: str = ""
+    data: Mapping[str, str] = field(default_factory=dict)
+    read_keys: tuple[str, ...] = ()
+    mount_path: str = ""
+    skipped: tuple[str, ...] = ()
+
+    def owns(self, pod: Mapping[str, Any]) -> bool:
+        """Return whether a Pod belongs to this DaemonSet."""
+        meta = pod["metadata"]
+        owners = ((each["kind"], each["name"]) for each in meta.get("ownerReferences") or ())
+        return meta["namespace"] == self.namespace and ("DaemonSet", self.name) in owners
+
+    def object(self, version: str, kind: str, name: str, **fields: Any) -> Object:
+        """Return an API object with the namespace and labels of the DaemonSet."""
+        meta = {"name": name, "namespace": self.namespace, "labels": dict(self.labels)}
+        return {"apiVersion": version, "kind": kind, "metadata": meta, **fields}
+
+    def daemon_set(self) -> Object:
+        """Return the DaemonSet; the first of ``labels`` selects its pods."""
+        pod: Object = {
+            "hostNetwork": True,
+            "priorityClassName": "system-node-critical",
+            "serviceAccountName": self.account,
+            # The daemons use the credentials of their node.
+            "automountServiceAccountToken": False,
+            "tolerations": [{"operator": "Exists"}],
+            "containers": [each.spec() for each in self.containers],
+        }
+        if self.mount_path:
+            pod["volumes"] = [{"name": self.config_map, "configMap": {"name": self.config_map}}]
+            mount = {"name": self.config_map, "mountPath": self.mount_path}
+            pod["containers"][0]["volumeMounts"] = [mount]
+        spec = {
+            "selector": {"matchLabels": dict([*self.labels.items()][:1])},
+            "template": {"metadata": {"labels": dict(self.labels)}, "spec": pod},
+        }
+        return self.object("apps/v1", "DaemonSet", self.name, spec=spec)
+
+    def ignored_edits(
+        self, own: SystemContainer, pod: Mapping[str, Any], data: Mapping[str, str] | None
+    ) -> Iterator[str]:
+        """Name the edits of a container and of the ConfigMap (None if unused) that do nothing."""
+        wanted = own.spec()
+        found = next(each for each in pod["spec"]["containers"] if each["name"] == own.name)
+        for name in ("image", "command", "args", "envFrom", "securityContext", "resources"):
+            if (found.get(name) or None) != wanted.get(name):
+                yield f"the container's {name}"
+        before, after = (
+            {each["name"]: each for each in spec.get("env", ())} for spec in (wanted, found)
+        )
+        yield from (f"the variable {name}" for name in changed_keys(before, after))
+        if not pod["spec"].get("hostNetwork"):
+            yield "hostNetwork"
+        if self.config_map and own is self.containers[0]:
+            if data is None:
+                yield f"the pod's reference to ConfigMap {self.config_map}"
+                return
+            keys = (key for key in changed_keys(self.data, data) if key not in self.read_keys)
+            yield from (f"{key} in ConfigMap {self.config_map}" for key in keys)
+
+
+def changed_keys(before: Mapping[str, Any], after: Mapping[str, Any]) -> list[str]:
+    """Return the keys that were added, removed or given another value."""
+    return [key for key in {**before, **after} if before.get(key) != after.get(key)]

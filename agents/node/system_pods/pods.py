@@ -1,0 +1,172 @@
+"""Connects the system pods that a kubelet runs with the daemons of its node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import dataclasses
+import functools
+import hashlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.kubeproxy.configuration import FILE, read_configuration
+from podwire.agents.kubeproxy.other_mode import remove_other_mode
+from podwire.agents.node.system_pods.container import DaemonContainer
+from podwire.agents.node.system_pods.kube_proxy import system_pods
+from podwire.agents.node.system_pods.startup import until_started
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.oci.core.references import Reference
+from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
+from podwire.emulator.userland.shell.run import base_name
+from podwire.emulator.userland.workloads.image import ETC_FILES, Image, PulledImage
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from podwire.agents.kubelet.container import Container
+    from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
+    from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.agents.kubeproxy.core.ruleset import NodeConfig as ProxyNode
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.faults import NodeFaults
+    from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
+    from podwire.agents.pod_network import NodeNetwork
+    from podwire.emulator.net.aio.stack_servers import ServerNetwork
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.userland.workloads.context import ContainerContext
+
+# The node's commands that the images have in addition to those of any Linux.
+TOOLS: Final = (
+    *("iptables", "iptables-save", "iptables-restore", "nft", "ipset", "conntrack"),
+    *("ip", "bridge", "ss", "sysctl", "curl", "ping"),
+)
+
+
+class SystemPods:
+    """Keeps each daemon stopped unless its container runs; create it before the daemons start."""
+
+    def __init__(
+        self,
+        config: NodeConfig,
+        kernel: Kernel,
+        faults: NodeFaults,
+        network: NodeNetwork,
+        proxy: ProxyNode,
+    ) -> None:
+        self._config = config
+        self._kernel = kernel
+        self._faults = faults
+        programs = self._programs = faults.programs
+        self._network = network
+        self._pods = system_pods(config.pod_network, config.proxy_mode, config.era)
+        # The settings of kube-proxy's next start.
+        self.proxy = self._first_proxy = proxy
+        self._containers: dict[str, DaemonContainer] = {}
+        for own in (each for pod in self._pods for each in pod.containers):
+            self._containers[own.name] = DaemonContainer(programs, own.units)
+            for name in own.units:
+                programs.defer_report(name)
+        # The UID of the pod in which each container last ran.
+        self._last_pods: dict[str, str] = {}
+        self._kubelet: Kubelet
+        self._has_kubelet = asyncio.Event()
+        programs.on_healed = self._restart_now
+
+    def watch(self, kubelet: Kubelet) -> None:
+        """Set the kubelet, before it runs."""
+        self._kubelet = kubelet
+        self._has_kubelet.set()
+
+    async def start(
+        self, servers: ServerNetwork, on_ready: Callable[[str], None], *, gathers: bool
+    ) -> None:
+        """Report readiness once each pod is ready, has failed, or is not meant for this node."""
+        await self._has_kubelet.wait()
+        for pod in self._pods:
+            await until_started(pod, self._kubelet, self._config, servers, gathers=gathers)
+            for name in (unit for each in pod.containers for unit in each.units):
+                self._programs.report(name)
+        on_ready("")
+
+    def _restart_now(self, unit: str) -> None:
+        """End the backoff of a container whose daemon was healed."""
+        for pod in self._pods if self._has_kubelet.is_set() else ():
+            for worker in self._kubelet.workers.values():
+                for own in pod.containers:
+                    if unit in own.units and pod.owns(worker.pod.obj):
+                        worker.end_backoff(own.name)
+
+    def image_of(self, pod: PodSpec, spec: ContainerSpec) -> PulledImage | None:
+        """Return the image of a system container, whatever its name; None for other containers."""
+        system = next((each for each in self._pods if each.owns(pod.obj)), None)
+        if system is None:
+            return None
+        own = next((each for each in system.containers if each.name == spec.name), None)
+        if own is not None and spec in pod.containers:
+            program = functools.partial(self._run, system, own, pod)
+        elif spec.name in system.skipped and spec in pod.init_containers:
+            program = functools.partial(self._skip, spec.name, pod)
+        else:
+            return None
+        command = spec.command[0] if spec.command else spec.name
+        image = Image(
+            (spec.image,),
+            size_bytes=0,
+            entrypoint=(command,),
+            style="gnu",
+            programs={base_name(command): program},
+            files=ETC_FILES,
+        )
+        if system.name != KUBE_PROXY:
+            commands = self._network.pod_commands(self._programs.unit)
+            image = dataclasses.replace(image, commands=commands)
+        with contextlib.suppress(UsageError):  # the kubelet reports the invalid name
+            digest = hashlib.sha256(spec.image.encode()).hexdigest()
+            return PulledImage(Reference.parse(spec.image), f"sha256:{digest}", image)
+        return None
+
+    def _container(self, pod: PodSpec, name: str) -> Container:
+        return self._kubelet.workers[f"{pod.namespace}/{pod.name}"].containers[name]
+
+    async def _skip(self, name: str, pod: PodSpec, ctx: ContainerContext) -> int:
+        _warn(self._container(pod, name), ctx, "this init container is not emulated: it is skipped")
+        return 0
+
+    async def _run(
+        self, system: SystemPod, own: SystemContainer, pod: PodSpec, ctx: ContainerContext
+    ) -> int:
+        container = self._container(pod, own.name)
+        if ctx.stop is not container.stop:
+            ctx.print_error(f"{ctx.argv[0]}: running a second instance is not emulated")
+            return 1
+        container.installed.update(TOOLS)
+        last, self._last_pods[own.name] = self._last_pods.get(own.name, pod.uid), pod.uid
+        if last != pod.uid:  # like ``systemctl restart``, a new pod ends a crash or hang
+            for name in filter(self._programs.has_fault, own.units):
+                await self._faults.change_program(name, (CRASH, STOP, HANG), None)
+
+        def configure() -> None:
+            data = self._kubelet.content.config_map(pod, system.config_map)
+            ignored = [*system.ignored_edits(own, pod.obj, data)]
+            if system.name == KUBE_PROXY:
+                ignored += self._configure_proxy((system.data if data is None else data).get(FILE))
+            elif own is system.containers[0]:
+                ignored += self._network.configure_pod(system.data if data is None else data)
+            if ignored:
+                text = f"changing these is not emulated and has no effect: {'; '.join(ignored)}"
+                _warn(container, ctx, text)
+
+        return await self._containers[own.name].run(ctx, configure)
+
+    def _configure_proxy(self, text: str | None) -> Sequence[str]:
+        root = self._kernel.root
+        addresses = [each.ip for each in root.addrs()]
+        cpus = self._kubelet.config.cpus
+        self.proxy, ignored = read_configuration(text, self._first_proxy, addresses, cpus)
+        remove_other_mode(root.netfilter, self.proxy.mode)
+        return ignored
+
+
+def _warn(container: Container, ctx: ContainerContext, text: str) -> None:
+    ctx.print_error(text)
+    container.warn(text)

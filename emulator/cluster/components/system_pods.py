@@ -1,0 +1,78 @@
+"""Installs the DaemonSets of ``systemPods: true`` once; what the user deletes stays deleted."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.system_pods.manifests import INSTALLED, SYSTEM_NAMESPACE
+from podwire.emulator.base.notices import level_of
+from podwire.emulator.kube.client.errors import ApiError, ApiUnreachableError
+from podwire.emulator.kube.client.resource import (
+    CONFIGMAPS,
+    DAEMONSETS,
+    NAMESPACES,
+    SERVICEACCOUNTS,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.agents.node.system_pods.manifests import SystemPod
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.kube.apimachinery.objects import Object
+    from podwire.emulator.kube.client.resource import Resource
+    from podwire.emulator.kube.client.rest import RestClient
+
+RETRY_S: Final = 1.0
+
+
+async def install(pods: Sequence[SystemPod], client: RestClient, env: RoleEnv) -> None:
+    """Create what was never installed; retries until that succeeds."""
+    async with client:
+        while True:
+            try:
+                for pod in pods:
+                    await _install(pod, client)
+            except (ApiError, ApiUnreachableError) as error:
+                env.log.log(level_of(error), "cannot install the system pods yet: %s", error)
+                await asyncio.sleep(RETRY_S)
+            else:
+                return
+
+
+async def _install(pod: SystemPod, client: RestClient) -> None:
+    namespace = await client.get(NAMESPACES, "", SYSTEM_NAMESPACE)
+    installed = (namespace["metadata"].get("annotations") or {}).get(INSTALLED + pod.name)
+    digest = hashlib.sha256(json.dumps(dict(pod.data)).encode()).hexdigest()[:16]
+    if installed == digest:
+        return
+    if installed is None:
+        meta = {"name": pod.namespace}
+        await _create(
+            client, NAMESPACES, {"apiVersion": "v1", "kind": "Namespace", "metadata": meta}
+        )
+        await _create(client, SERVICEACCOUNTS, pod.object("v1", "ServiceAccount", pod.account))
+        if pod.config_map:
+            config = pod.object("v1", "ConfigMap", pod.config_map, data=dict(pod.data))
+            await _create(client, CONFIGMAPS, config)
+        await _create(client, DAEMONSETS, pod.daemon_set())
+    else:
+        # The cluster was resumed with another cluster file, which overrides the ConfigMap.
+        try:
+            await client.patch(CONFIGMAPS, pod.namespace, pod.config_map, {"data": dict(pod.data)})
+        except ApiError as error:
+            if not error.is_not_found:
+                raise
+    done = {"metadata": {"annotations": {INSTALLED + pod.name: digest}}}
+    await client.patch(NAMESPACES, "", SYSTEM_NAMESPACE, done)
+
+
+async def _create(client: RestClient, resource: Resource, obj: Object) -> None:
+    try:
+        await client.create(resource, obj)
+    except ApiError as error:
+        if not error.is_already_exists:
+            raise
