@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from podwire.agents.node.system_pods.manifests import SystemContainer, SystemPod
 from podwire.agents.weave.http_api import PORT
-from podwire.emulator.net.faults import WEAVE, WEAVE_NPC
+from podwire.agents.weave.network import WEAVE, WEAVE_NPC
 
 
 def system_pod() -> SystemPod:
