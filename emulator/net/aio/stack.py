@@ -407,6 +407,7 @@ class StackNetwork(AsyncioNetwork):
     ) -> PingResult | None:
         """Send one echo request and return its answer, None if there was none in ``timeout`` s.
 
+        A ``ttl`` of 0 is ``net.ipv4.ip_default_ttl``, by default 64.
         Raises OSError where sendto(2) would (no route, prohibited) and socket.gaierror.
         """
         address = (await self.getaddrinfo(dst))[0]
