@@ -18,8 +18,9 @@ from podwire.emulator.userland.dns.core.plugins.loop import HINFO
 from podwire.emulator.userland.dns.core.server import Environment, build_server
 from podwire.emulator.userland.dns.listener import DnsListener
 from podwire.emulator.userland.workloads.cluster_watches import ClusterWatches
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import flag_value
-from podwire.emulator.userland.workloads.httpd import Response, serve_until_stopped
+from podwire.emulator.userland.workloads.httpd import HttpService, Response, plain_error
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image, version_of
 from podwire.emulator.userland.workloads.in_cluster import in_cluster_client
 
@@ -38,8 +39,6 @@ if TYPE_CHECKING:
     Changed = Callable[[Object | None, Object | None], None]
 
 LATEST: Final = "1.11.3"
-# DNS is served after this time, whether or not the API server has answered.
-STARTUP_TIMEOUT_S: Final = 5.0
 # How long it waits for the API server to accept a connection, and before it tries again.
 REACH_TIMEOUT_S: Final = 5.0
 REACH_AGAIN_S: Final = 0.2
@@ -60,6 +59,8 @@ class CoreDns:
         self._file = flag_value(ctx.argv, "conf", "Corefile")
         self._tasks: list[asyncio.Task[None]] = []
         self._watches = ctx.watches
+        self._lameduck_s = 0.0
+        self._endpoints: dict[tuple[str, int], str] = {}
 
     def _synced(self) -> bool:
         if self._wanted and not self._can_reach.is_set():
@@ -128,10 +129,11 @@ class CoreDns:
             self._watch(server)
             if self._watches is not None:
                 self._start(group, self._reach(self._watches))
-            await self._wait_for_cluster()
+            await self._wait_for_cluster(server.startup_s)
             listener = DnsListener(server, self._ctx.network, self._ctx.clock, self._ctx.print)
+            self._endpoints, self._lameduck_s = server.endpoints, server.lameduck_s
             if server.endpoints:
-                self._start(group, self._serve_endpoints(server.endpoints, listener))
+                self._start(group, self._serve_endpoints(listener))
             try:
                 return await self._serve(server, listener, group)
             finally:
@@ -190,11 +192,11 @@ class CoreDns:
             self._can_reach.set()
             await self._watches.run()
 
-    async def _wait_for_cluster(self) -> None:
+    async def _wait_for_cluster(self, timeout_s: float) -> None:
         if not self._wanted:
             return
         try:
-            async with asyncio.timeout(STARTUP_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 await self._can_reach.wait()
                 for informer, _ in self._followed.values():
                     await informer.synced.wait()
@@ -224,6 +226,11 @@ class CoreDns:
             return 1
         await self._ctx.stop.wait()
         self._ctx.print("[INFO] SIGTERM: Shutting down servers then terminating")
+        if self._lameduck_s:
+            self._ctx.print(
+                f"[INFO] plugin/health: Going into lameduck mode for {self._lameduck_s:g}s"
+            )
+            await asyncio.sleep(self._lameduck_s)
         return 0
 
     async def _reload(
@@ -253,7 +260,12 @@ class CoreDns:
                 )
                 continue
             self._watch(server)
-            interval_s = server.reload_s
+            interval_s, self._lameduck_s = server.reload_s, server.lameduck_s
+            if server.endpoints != self._endpoints:
+                self._ctx.print(
+                    "[WARNING] plugin/reload: changing health, ready or prometheus without a "
+                    "restart is not emulated"
+                )
             self._ctx.print(f"[INFO] plugin/reload: Running configuration SHA512 = {digest}")
             self._ctx.print("[INFO] Reloading complete")
 
@@ -268,16 +280,16 @@ class CoreDns:
                 return loop.found
         return ""
 
-    async def _serve_endpoints(self, endpoints: dict[str, str], listener: DnsListener) -> None:
+    async def _serve_endpoints(self, listener: DnsListener) -> None:
         """``/health``, ``/ready`` and ``/metrics``, each on its port."""
-        ports = {int(address.rpartition(":")[2] or 0): name for name, address in endpoints.items()}
+        ports = {port: name for (_, port), name in self._endpoints.items()}
 
         async def handle(request: web.BaseRequest) -> web.StreamResponse:
             here = request.transport.get_extra_info("sockname") if request.transport else None
             match (ports[here[1]] if here else ""), request.path:
                 case "health", "/health":
                     return Response(text="OK")
-                case "ready", "/ready" if self._synced():
+                case "ready", "/ready" if self._synced() and not self._ctx.stop.is_set():
                     return Response(text="OK")
                 case "ready", "/ready":
                     return Response(status=503, text="kubernetes")
@@ -286,8 +298,12 @@ class CoreDns:
                     return Response(text=text)
             return Response(status=404, text="404 page not found\n")
 
-        first, *others = ports
-        await serve_until_stopped(self._ctx, handle, first, extra_ports=tuple(others))
+        service = HttpService(self._ctx.network, handle, plain_error)
+        try:
+            await service.listen(self._endpoints)
+            await asyncio.Event().wait()  # beyond SIGTERM, for the lameduck period
+        finally:
+            await service.close()
 
 
 class PrintedLog(logging.Handler):
@@ -318,7 +334,10 @@ def _at_tag(image: Image, tag: str) -> Image:
         """Flags: ``-conf FILE``."""
         return await CoreDns(ctx, version).run()
 
-    return replace(image, programs={"coredns": coredns})
+    return replace(
+        image,
+        programs={"coredns": checked(coredns, "conf=", rejected="dns.port p plugins version")},
+    )
 
 
 IMAGE: Final = Image(

@@ -39,6 +39,12 @@ async def httpd(ctx: ContainerContext) -> int:
         if letters or not word.startswith("-"):
             ctx.print_error(USAGE)
             return 1
+    if missing := sorted(options.keys() & {"c", "i"}):
+        ctx.print_error(f"httpd: -{missing[0]} is not emulated")
+        return 1
+    if "f" in options:
+        for letter in sorted(options.keys() & {"r", "u", "v"}):
+            ctx.print_error(f"httpd: warning: -{letter} is not emulated and has no effect")
     host, _, text = options["p"].rpartition(":")
     home = posixpath.join(ctx.cwd, options["h"])
     if not (text.isdecimal() and len(text) < 6 and int(text)):

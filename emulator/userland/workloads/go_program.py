@@ -25,8 +25,8 @@ _HTML: Final = re.compile(
 
 
 def flag_value(argv: tuple[str, ...], name: str, default: str) -> str:
-    """The value of ``-name=value``, ``--name=value`` or ``--name value`` (Go's flag package)."""
-    for index, word in enumerate(argv):
+    """The last value of ``-name=value``, ``--name=value`` or ``--name value``, as in Go."""
+    for index, word in reversed([*enumerate(argv)]):
         key, equals, value = word.lstrip("-").partition("=")
         if word.startswith("-") and key == name:
             if equals:
@@ -51,13 +51,19 @@ def log(ctx: ContainerContext, text: str) -> None:
 
 
 async def listen_and_serve(
-    ctx: ContainerContext, handler: Handler, port: int, *, tls: ssl.SSLContext | None = None
+    ctx: ContainerContext,
+    handler: Handler,
+    port: int,
+    *,
+    host: str = "",
+    tls: ssl.SSLContext | None = None,
 ) -> int:
     """Serve until SIGTERM and return the exit code; 1, with a message, if the port is in use."""
     try:
-        await serve_until_stopped(ctx, handler, port, tls=tls)
+        address = {"": "0.0.0.0", "[::]": "0.0.0.0", "localhost": "127.0.0.1"}.get(host, host)
+        await serve_until_stopped(ctx, handler, port, host=address, tls=tls)
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
-        ctx.print_error(f"listen tcp :{port}: bind: {reason}")
+        ctx.print_error(f"listen tcp {host}:{port}: bind: {reason}")
         return 1
     return 0

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.go_duration import parse_duration_s
 from podwire.emulator.userland.dns.core.import_paths import absolute, is_pattern, matching_paths
 from podwire.emulator.userland.dns.core.message import fqdn
 
@@ -301,6 +302,14 @@ def _addresses(words: Sequence[str], line: Line) -> dict[int, tuple[str, ...]]:
             raise line.error(f"{word}: invalid port")
         found[port] = (*found.get(port, ()), *zones_of(zone, line))
     return found
+
+
+def duration_of(line: Line, text: str) -> float:
+    """Return the seconds of a Go duration; raises CorefileError."""
+    seconds = parse_duration_s(text)
+    if seconds is None or seconds < 0:
+        raise line.error(f'time: invalid duration "{text}"')
+    return seconds
 
 
 def zones_of(text: str, line: Line) -> tuple[str, ...]:

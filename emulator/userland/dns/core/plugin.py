@@ -47,6 +47,15 @@ class Setup:
     is_synced: Callable[[], bool]
     addresses: tuple[str, ...] = ()
 
+    def warn_unused(self, setting: str) -> None:
+        """Log that a setting of the directive is accepted without its effect."""
+        self.log(unused_text(self.directive.name, setting))
+
+
+def unused_text(plugin: str, what: str) -> str:
+    """The log line for a plugin or setting that is accepted so that common Corefiles load."""
+    return f"[WARNING] plugin/{plugin}: {what} is not emulated and has no effect"
+
 
 @dataclass(frozen=True, slots=True)
 class Fallthrough:

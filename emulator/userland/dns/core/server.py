@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import dns.rcode
 
 from podwire.emulator.base.go_duration import parse_duration_s
-from podwire.emulator.userland.dns.core.cluster import ClusterNames
-from podwire.emulator.userland.dns.core.corefile import CorefileError
+from podwire.emulator.userland.dns.core.cluster import ClusterNames, is_address
+from podwire.emulator.userland.dns.core.corefile import CorefileError, duration_of
 from podwire.emulator.userland.dns.core.message import Reply
-from podwire.emulator.userland.dns.core.plugin import Setup, chain, matching_zone
+from podwire.emulator.userland.dns.core.plugin import Setup, chain, matching_zone, unused_text
 from podwire.emulator.userland.dns.core.plugins.bind import ANY_ADDRESS, bound_addresses
 from podwire.emulator.userland.dns.core.plugins.loop import Loop
 
@@ -51,10 +51,10 @@ _WITHOUT_INFLUENCE: Final = frozenset(
 ENDPOINTS: Final = {"health": ":8080", "ready": ":8181", "prometheus": "localhost:9153"}
 RELOAD_S: Final = 30.0
 MIN_RELOAD_S: Final = 2.0
-# Nothing to do here: their effect is that of the emulator anyway, or is not observable.
-WITHOUT_EFFECT: Final = frozenset({"debug", "metadata", "multisocket"})
 # Accepted with a warning, because common Corefiles have them.
-IGNORED: Final = frozenset({"bufsize", "cancel", "minimal", "timeouts"})
+IGNORED: Final = frozenset(
+    ("bufsize", "cancel", "debug", "metadata", "minimal", "multisocket", "timeouts")
+)
 # Plugins of CoreDNS that the emulator does not have.
 NOT_EMULATED: Final = (
     "acl any auto azure chaos clouddns dns64 dnssec dnstap erratic etcd geoip "
@@ -117,7 +117,11 @@ class DnsServer:
     """All ports of a Corefile, and the addresses of its HTTP servers."""
 
     ports: dict[tuple[str, int], Port] = field(default_factory=dict)
-    endpoints: dict[str, str] = field(default_factory=dict)
+    # The plugin at each address and port.
+    endpoints: dict[tuple[str, int], str] = field(default_factory=dict)
+    # How long it keeps serving after SIGTERM, and how long it waits for the API server at first.
+    lameduck_s: float = 0.0
+    startup_s: float = 0.0
     names: ClusterNames = field(default_factory=ClusterNames)
     # How often to look for a changed Corefile; 0 without ``reload``.
     reload_s: float = 0.0
@@ -168,17 +172,19 @@ def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environme
     for directive in block.directives:
         name = directive.name
         if name in ENDPOINTS:
-            address = directive.args[0] if directive.args else ENDPOINTS[name]
-            server.endpoints[name] = address
+            _add_endpoint(server, directive)
         elif name == "reload":
             server.reload_s = _interval(directive)
+            if directive.args[1:]:
+                duration_of(directive.line, directive.args[1])
+                given.log(unused_text(name, "the jitter"))
         elif name in PLUGINS:
             found.setdefault(name, []).append(
                 Setup(directive, block.zones, lookup=port.answer, **given._asdict())
             )
         elif name in IGNORED:
-            given.log(f"[WARNING] plugin/{name}: this plugin is not emulated and has no effect")
-        elif name != "bind" and name not in WITHOUT_EFFECT:
+            given.log(unused_text(name, "this plugin"))
+        elif name != "bind":
             raise _unknown(directive)
     plugins: list[Plugin] = []
     autopaths, options = [], None
@@ -192,6 +198,7 @@ def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environme
                 made.is_alone = found.keys() <= _WITHOUT_INFLUENCE
                 server.uses_cluster = True
                 server.uses_pods |= made.options.pods == "verified"
+                server.startup_s = max(server.startup_s, made.options.startup_s)
                 options = made.options
             elif name == "autopath":
                 autopaths.append(made)
@@ -200,8 +207,31 @@ def _plugins(server: DnsServer, port: Port, block: ServerBlock, given: Environme
     return plugins
 
 
+def _add_endpoint(server: DnsServer, directive: Directive) -> None:
+    """``health``, ``ready`` or ``prometheus``, with an optional address."""
+    name = directive.name
+    if len(directive.args) > 1:
+        raise directive.wrong_arguments()
+    address = directive.args[0] if directive.args else ENDPOINTS[name]
+    host, colon, port = address.rpartition(":")
+    if not colon or not port.isdecimal() or len(port) > 5 or int(port) > 65535:
+        raise directive.error(f"address {address}: missing or invalid port")
+    host = {"": ANY_ADDRESS, "[::]": ANY_ADDRESS, "localhost": "127.0.0.1"}.get(host, host)
+    if not is_address(host):
+        raise directive.error(f"listening on the name {host} is not emulated")
+    server.endpoints[host, int(port)] = name
+    for line in directive.block:
+        match name, [word.text for word in line.words]:
+            case "health", ["lameduck", text]:
+                server.lameduck_s = max(server.lameduck_s, duration_of(line, text))
+            case _, words:
+                raise line.error(f"plugin/{name}: '{' '.join(words)}' is not emulated")
+
+
 def _interval(directive: Directive) -> float:
     """``reload 10s``."""
+    if directive.args[2:] or directive.block:
+        raise directive.wrong_arguments()
     text = directive.args[0] if directive.args else f"{RELOAD_S:.0f}s"
     interval = parse_duration_s(text)
     if interval is None:

@@ -173,3 +173,28 @@ def test_files_that_appear_change_or_vanish_later_are_applied() -> None:
             await addresses(pods, pod, "db.corp", 5353)
 
     in_virtual_time(scenario)
+
+
+def test_lameduck_keeps_serving_and_unused_settings_warn() -> None:
+    corefile = (
+        ".:53 {\n debug\n health {\n  lameduck 5s\n }\n ready\n prometheus\n"
+        " cache {\n  serve_stale\n }\n hosts {\n  10.0.0.1 one\n }\n}\n"
+    )
+
+    async def scenario(pods: ImagePods) -> None:
+        pods.mounted[MAIN] = (corefile.encode(), 0.0)
+        pod = pods.run("coredns/coredns", "/coredns", "-conf", MAIN)
+        await pods.until(lambda: "CoreDNS-" in pod.log)
+        assert "plugin/debug: this plugin is not emulated" in pod.log
+        assert "plugin/cache: serve_stale is not emulated" in pod.log
+        pod._ctx.stop.set()
+        await asyncio.sleep(4)  # virtual time
+        assert await addresses(pods, pod, "one") == ["10.0.0.1"]
+        assert (await pods.ask(pod, "/health", port=8080))[0].status == 200
+        assert (await pods.ask(pod, "/ready", port=8181))[0].status == 503
+        # By default the metrics are on the loopback address.
+        with pytest.raises(ConnectionRefusedError):
+            await pods.client.open_connection(pod.ip, 9153)
+        assert await pod.ended() == 0
+
+    in_virtual_time(scenario)

@@ -72,7 +72,10 @@ class Cache:
             self._success.max_ttl = self._denial.max_ttl = ttl
         self._zones = tuple(map(fqdn, args)) or setup.zones
         for line in setup.directive.block:
-            self._set(line)
+            if line.words[0].text in _IGNORED:
+                setup.warn_unused(line.words[0].text)
+            else:
+                self._set(line)
 
     def _set(self, line: Line) -> None:
         name, *args = (word.text for word in line.words)
@@ -90,7 +93,7 @@ class Cache:
                 if not digits.isdigit():
                     raise line.error(f'plugin/cache: time: invalid duration "{duration}"')
                 self._servfail_ttl = int(digits)
-            case _ if name not in _IGNORED:
+            case _:
                 raise line.error(f"plugin/cache: unknown property '{name}'")
 
     def handle(self, request: Request, after: Next) -> Handling:

@@ -19,7 +19,7 @@ READ_TIMEOUT_S: Final = 2.0
 # A request is given up after this time, whatever servers are left.
 DEADLINE_S: Final = 5.0
 _POLICIES: Final = ("random", "round_robin", "sequential")
-# Settings of connections and health checks, which the emulator does not need.
+# Settings of connections and health checks, which draw a warning.
 _IGNORED: Final = ("expire", "max_fails", "health_check", "prefer_udp", "multi_conn_manager",
                    "failfast_all_unhealthy_upstreams")  # fmt: skip
 
@@ -57,7 +57,9 @@ class Forward:
                     self._tcp = True
                 case "max_concurrent", [number] if number.isdigit():
                     self._limit = int(number)
-                case _ if name not in _IGNORED:
+                case _ if name in _IGNORED:
+                    setup.warn_unused(name)
+                case _:
                     raise line.error(f"plugin/forward: unknown property '{name}'")
 
     def handle(self, request: Request, after: Next) -> Handling:

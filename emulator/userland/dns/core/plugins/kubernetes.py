@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import dns.rcode
 
 from podwire.emulator.userland.dns.core.cluster import Target, is_address
-from podwire.emulator.userland.dns.core.corefile import zones_of
+from podwire.emulator.userland.dns.core.corefile import duration_of, zones_of
 from podwire.emulator.userland.dns.core.message import Record, Reply, fqdn, under
 from podwire.emulator.userland.dns.core.plugin import Fallthrough, matching_zone
 from podwire.emulator.userland.dns.core.rdata import (
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.dns.core.plugin import Next, Setup
 
 SCHEMA_VERSION: Final = "1.1.0"
+# DNS is served after this time, whether or not the API server has answered.
+STARTUP_TIMEOUT_S: Final = 5.0
 DEFAULT_TTL: Final = 5
 MAX_TTL: Final = 3600
 # Names that point to names; as upstream's limit.
@@ -68,6 +70,7 @@ class Options:
     endpoints: bool = True
     ignore_empty: bool = False
     fall: Fallthrough = field(default_factory=Fallthrough)
+    startup_s: float = STARTUP_TIMEOUT_S
 
 
 class Kubernetes:
@@ -316,7 +319,7 @@ def _options(setup: Setup) -> Options:
     directive = setup.directive
     zones = tuple(zone for arg in directive.args for zone in zones_of(arg, directive.line))
     zones = zones or setup.zones
-    ttl, pods = DEFAULT_TTL, "disabled"
+    ttl, pods, startup_s = DEFAULT_TTL, "disabled", STARTUP_TIMEOUT_S
     namespaces: tuple[str, ...] = ()
     pod_names, endpoints, ignore, fall = False, True, False, Fallthrough()
     for line in directive.block:
@@ -343,9 +346,11 @@ def _options(setup: Setup) -> Options:
                 ignore = True
             case "fallthrough", _:
                 fall = Fallthrough(tuple(fqdn(arg) for arg in args) or zones)
-            # Kept from old Corefiles; the settings of the connection are the pod's own.
-            case (("resyncperiod" | "upstream" | "startup_timeout"), _):
-                pass
+            case "startup_timeout", [text]:
+                startup_s = duration_of(line, text)
+            # Old Corefiles have these.
+            case (("resyncperiod" | "upstream"), _):
+                setup.warn_unused(name)
             case (("ttl" | "pods" | "namespaces" | "ignore" | "noendpoints"), _):
                 raise line.error(
                     f"plugin/kubernetes: Wrong argument count or unexpected line ending after "
@@ -353,4 +358,4 @@ def _options(setup: Setup) -> Options:
                 )
             case _:
                 raise line.error(f"plugin/kubernetes: unknown property '{name}'")
-    return Options(zones, ttl, pods, namespaces, pod_names, endpoints, ignore, fall)
+    return Options(zones, ttl, pods, namespaces, pod_names, endpoints, ignore, fall, startup_s)

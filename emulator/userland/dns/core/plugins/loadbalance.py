@@ -21,6 +21,8 @@ class LoadBalance:
         args = setup.directive.args
         if args not in ((), ("round_robin",)):
             raise setup.directive.error(f"unknown policy: {args[0]}")
+        for line in setup.directive.block:
+            setup.warn_unused(line.words[0].text)
         self._rng = setup.rng
 
     def handle(self, request: Request, after: Next) -> Handling:

@@ -103,6 +103,9 @@ class Errors:
         for line in setup.directive.block:
             if line.words[0].text not in ("consolidate", "stacktrace"):
                 raise line.error(f"plugin/errors: unknown property '{line.words[0].text}'")
+            setup.warn_unused(line.words[0].text)
+        if setup.directive.args not in ((), ("stdout",)):
+            raise setup.directive.wrong_arguments()
         self._log = setup.log
 
     def handle(self, request: Request, after: Next) -> Handling:

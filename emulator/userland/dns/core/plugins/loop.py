@@ -21,7 +21,7 @@ class Loop:
     """The server queries itself for ``probe``; ``found`` is its fatal error message."""
 
     def __init__(self, setup: Setup) -> None:
-        if setup.directive.args:
+        if setup.directive.args or setup.directive.block:
             raise setup.directive.wrong_arguments()
         zone = setup.zones[0]
         numbers = (str(setup.rng.getrandbits(62)) for _ in range(2))

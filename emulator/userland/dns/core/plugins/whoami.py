@@ -16,7 +16,7 @@ class WhoAmI:
     """Answers every question in the additional section, and ends the chain."""
 
     def __init__(self, setup: Setup) -> None:
-        if setup.directive.args:
+        if setup.directive.args or setup.directive.block:
             raise setup.directive.wrong_arguments()
 
     def handle(self, request: Request, after: Next) -> Handling:
