@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.nginx.image_files import DEFAULT_FILES
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.image import (
     ETC_FILES,
     KUBERNETES_REGISTRIES,
@@ -17,19 +18,21 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 LATEST: Final = "1.13.0"
+_FLAGS: Final = (
+    "controller-class= ingress-class= publish-service= publish-status-address= "
+    "watch-ingress-without-class"
+)
 
 
 def _at_tag(image: Image, tag: str) -> Image:
     version = version_of(tag) or LATEST
 
     async def controller(ctx: ContainerContext) -> int:
-        """Flags: ``--controller-class``, ``--ingress-class``, ``--publish-service``,
-        ``--publish-status-address``, ``--watch-ingress-without-class``."""
         from podwire.emulator.userland.ingress.program import run_controller
 
         return await run_controller(ctx, version)
 
-    return replace(image, programs={"nginx-ingress-controller": controller})
+    return replace(image, programs={"nginx-ingress-controller": checked(controller, _FLAGS)})
 
 
 IMAGE: Final = Image(

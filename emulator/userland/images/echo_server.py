@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from aiohttp import WSMsgType, web
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import MAX_BODY_BYTES, Response, body_of, peer_of
 from podwire.emulator.userland.workloads.image import Image
@@ -13,6 +14,7 @@ from podwire.emulator.userland.workloads.image import Image
 if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
 
+_UNUSED_VARIABLES: Final = "LOG_HTTP_HEADERS SEND_HEADER_ SEND_SERVER_HOSTNAME WEBSOCKET_ROOT"
 _PAGE: Final = """\
 <!DOCTYPE html>
 <title>websocket</title>
@@ -109,6 +111,6 @@ IMAGE: Final = Image(
     size_bytes=6_700_000,
     entrypoint=("/bin/echo-server",),
     exposed_ports=("8080/tcp",),
-    programs={"echo-server": echo_server},
+    programs={"echo-server": checked(echo_server, variables=_UNUSED_VARIABLES)},
     summary="echoes the request, over HTTP and WebSocket",
 )

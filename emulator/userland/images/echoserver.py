@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from aiohttp import web
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import body_of, peer_of
 from podwire.emulator.userland.workloads.image import (
@@ -131,7 +132,7 @@ def _program(tag: str) -> Program:
 
 
 def _at_tag(image: Image, tag: str) -> Image:
-    return replace(image, programs={"run.sh": _program(tag)})
+    return replace(image, programs={"run.sh": checked(_program(tag))})
 
 
 IMAGE: Final = Image(

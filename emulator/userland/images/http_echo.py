@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import (
     flag_value,
     listen_and_serve,
@@ -18,18 +19,24 @@ if TYPE_CHECKING:
 
 
 async def http_echo(ctx: ContainerContext) -> int:
-    """Flags: ``-text`` (required), ``-listen`` (default :5678)."""
+    """Flags: ``-text`` (required), ``-listen`` (default :5678), ``-status-code``."""
     text = flag_value(ctx.argv, "text", ctx.env.get("ECHO_TEXT", ""))
     if not text:
         ctx.print_error("Missing -text option!")
         return 127
 
-    async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        return text_response(text + "\n")
+    status = flag_value(ctx.argv, "status-code", "200")
+    host, _, port = flag_value(ctx.argv, "listen", ":5678").rpartition(":")
+    for flag, value in (("status-code", status), ("listen", port)):
+        if not value.isdecimal():
+            ctx.print_error(f'invalid value "{value}" for flag -{flag}: parse error')
+            return 2
 
-    port = int(flag_value(ctx.argv, "listen", ":5678").rpartition(":")[2])
-    ctx.print_error(f"Server is listening on :{port}")
-    return await listen_and_serve(ctx, handle, port)
+    async def handle(request: web.BaseRequest) -> web.StreamResponse:
+        return text_response(text + "\n", int(status))
+
+    ctx.print_error(f"Server is listening on {host}:{port}")
+    return await listen_and_serve(ctx, handle, int(port), host=host)
 
 
 IMAGE: Final = Image(
@@ -37,6 +44,6 @@ IMAGE: Final = Image(
     size_bytes=3_138_302,
     entrypoint=("/http-echo",),
     exposed_ports=("5678/tcp",),
-    programs={"http-echo": http_echo},
+    programs={"http-echo": checked(http_echo, "text= listen= status-code=", rejected="version")},
     summary="responds with the value of -text",
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.image import KUBERNETES_REGISTRIES, Image
 
 if TYPE_CHECKING:
@@ -26,6 +27,6 @@ IMAGE: Final = Image(
     size_bytes=321_520,
     entrypoint=("/pause",),
     user="65535:65535",
-    programs={"pause": pause},
+    programs={"pause": checked(pause)},
     summary="waits",
 )

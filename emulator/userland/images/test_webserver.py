@@ -17,6 +17,8 @@ async def test_webserver(ctx: ContainerContext) -> int:
     """Serve on ``--port``, which is 80."""
     try:
         options = parse(ctx.argv[1:], FLAGS)
+        if options.operands:
+            raise CommandLineError(f"accepts at most 0 arg(s), received {len(options.operands)}")
     except CommandLineError as error:
         ctx.print_error(f"Error: {error}")
         return 1

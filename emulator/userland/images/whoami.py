@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import (
     flag_value,
     listen_and_serve,
@@ -75,6 +76,6 @@ IMAGE: Final = Image(
     size_bytes=2_929_433,
     entrypoint=("/whoami",),
     exposed_ports=("80/tcp",),
-    programs={"whoami": whoami},
+    programs={"whoami": checked(whoami, "name= port=", rejected="cacert cert key")},
     summary="echoes the request and the pod's addresses",
 )

@@ -20,6 +20,11 @@ _USAGE: Final = """\
 Usage: nginx [-?hvVtTq] [-s signal] [-p prefix]
              [-e filename] [-c filename] [-g directives]
 """
+# The prefix and the error log cannot be changed.
+_DEFAULTS: Final = {
+    "p": ("/etc/nginx",),
+    "e": ("stderr", "/dev/stderr", "/var/log/nginx/error.log"),
+}
 
 
 class _Options:
@@ -58,6 +63,8 @@ class _Options:
             self.extra = value
         elif letter == "s":
             self.signal = value
+        elif value.rstrip("/") not in _DEFAULTS[letter]:
+            self.wrong = f'option "-{letter} {value}" is not emulated'
 
 
 async def run_command_line(ctx: ContainerContext, argv: Sequence[str], version: str) -> int:

@@ -28,6 +28,12 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext, Files, Program
 
 COMMAND: Final = ("nginx", "-g", "daemon off;")
+_UNUSED_VARIABLES: Final = (
+    "NGINX_ENTRYPOINT_LOCAL_RESOLVERS",
+    "NGINX_ENTRYPOINT_WORKER_PROCESSES_AUTOTUNE",
+    "NGINX_ENVSUBST_STREAM_OUTPUT_DIR",
+    "NGINX_ENVSUBST_STREAM_TEMPLATE_SUFFIX",
+)
 CONFIG: Final = "/etc/nginx/nginx.conf"
 LOGS: Final = "/var/log/nginx"
 ENTRYPOINT: Final = "docker-entrypoint.sh"
@@ -192,6 +198,9 @@ def container_program(version: str) -> Program:
                 )
         if numbers_of(version) >= ENTRYPOINT_SINCE and ctx.files not in _prepared:
             _prepared.add(ctx.files)
+            for name in _UNUSED_VARIABLES:
+                if ctx.env.get(name):
+                    ctx.print_error(f"/{ENTRYPOINT}: ${name} is not emulated and has no effect")
             if _has_work(ctx.files):
                 from podwire.emulator.userland.nginx.entrypoint import prepare
 

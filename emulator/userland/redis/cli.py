@@ -83,7 +83,7 @@ _FLAGS: Final = frozenset(
         "-v",
     )
 )
-_URL: Final = re.compile(r"rediss?://(?:([^:@]*):([^@]*)@)?([^:/]+)(?::(\d+))?(?:/(\d+))?")
+_URL: Final = re.compile(r"redis://(?:([^:@]*):([^@]*)@)?([^:/]+)(?::(\d+))?(?:/(\d+))?")
 # Commands after which the server sends messages until the client leaves.
 _ENDLESS: Final = ("subscribe", "psubscribe", "monitor")
 
@@ -124,6 +124,8 @@ def _parse(argv: list[str]) -> _Options:
             options.flags.add(word)
         elif word in _VALUES and words:
             setattr(options, _VALUES[word], words.pop(0))
+        elif word == "-u" and words and words[0].startswith("rediss:"):
+            raise _UsageError("TLS (rediss://) is not emulated")
         elif word == "-u" and words and (match := _URL.fullmatch(words[0])):
             user, password, host, port, db = match.groups()
             options.host, options.port, options.db = host, port or "6379", db or "0"

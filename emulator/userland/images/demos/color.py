@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import Response, peer_of
 from podwire.emulator.userland.workloads.image import Image
@@ -73,6 +74,6 @@ IMAGE: Final = Image(
     size_bytes=7_000_000,
     cmd=("/webcolor",),
     exposed_ports=("80/tcp",),
-    programs={"webcolor": color},
+    programs={"webcolor": checked(color)},
     summary="a page in the color that its pod is named after: blue-…",
 )

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from aiohttp import web
 
 from podwire.emulator.userland.workloads.dockercoins import TAGS, WORK_S, names_of
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image
@@ -69,7 +70,7 @@ IMAGE: Final = Image(
     exposed_ports=("80/tcp",),
     style="busybox",
     libc="musl",
-    programs={"ruby": hasher},
+    programs={"ruby": checked(hasher, script="hasher.rb")},
     files=ETC_FILES,
     summary="DockerCoins: returns the SHA-256 of the request body",
 )

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.workloads.dockercoins import TAGS, WORK_S, names_of, wants_debug
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image
 from podwire.emulator.userland.workloads.python_http import flask_response, flask_starts
@@ -56,7 +57,7 @@ IMAGE: Final = Image(
     exposed_ports=("80/tcp",),
     style="busybox",
     libc="musl",
-    programs={"python": rng},
+    programs={"python": checked(rng, script="rng.py")},
     files=ETC_FILES,
     summary="DockerCoins: returns random bytes, one request at a time",
 )

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.workloads.dockercoins import TAGS, names_of
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import Response
 from podwire.emulator.userland.workloads.image import ETC_FILES, File, Image
@@ -140,7 +141,7 @@ IMAGE: Final = Image(
     exposed_ports=("80/tcp",),
     style="busybox",
     libc="musl",
-    programs={"node": webui},
+    programs={"node": checked(webui, script="webui.js")},
     files={**ETC_FILES, f"{DOCUMENT_ROOT}/index.html": File(PAGE.read_bytes())},
     summary="DockerCoins: the web UI that shows the hash rate",
 )

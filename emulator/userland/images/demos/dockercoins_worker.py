@@ -25,6 +25,7 @@ from podwire.emulator.userland.workloads.dockercoins import (
     until_stopped,
     wants_debug,
 )
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image
 from podwire.emulator.userland.workloads.redis_client import PORT, RedisClient, RedisError
 
@@ -199,7 +200,11 @@ async def fast_worker(ctx: ContainerContext) -> int:
 
 
 def _at_tag(image: Image, tag: str) -> Image:
-    return replace(image, programs={"python": fast_worker}) if tag in FAST_TAGS else image
+    return (
+        replace(image, programs={"python": checked(fast_worker, script="worker.py")})
+        if tag in FAST_TAGS
+        else image
+    )
 
 
 IMAGE: Final = Image(
@@ -209,7 +214,7 @@ IMAGE: Final = Image(
     cmd=("python", "worker.py"),
     style="busybox",
     libc="musl",
-    programs={"python": worker},
+    programs={"python": checked(worker, script="worker.py")},
     files=ETC_FILES,
     at_tag=_at_tag,
     summary="DockerCoins: calls rng and hasher, and counts hashes in redis",

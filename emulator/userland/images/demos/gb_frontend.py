@@ -14,6 +14,7 @@ from urllib.parse import parse_qs
 
 from aiohttp import web
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import peer_of
 from podwire.emulator.userland.workloads.image import ETC_FILES, File, Image
@@ -155,7 +156,7 @@ def _at_tag(image: Image, tag: str) -> Image:
     async def run(ctx: ContainerContext) -> int:
         return await apache(ctx, roles)
 
-    return replace(image, programs={"apache2-foreground": run})
+    return replace(image, programs={"apache2-foreground": checked(run)})
 
 
 IMAGE: Final = Image(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve, log, text_response
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, Image
 
@@ -52,7 +53,7 @@ IMAGE: Final = Image(
     size_bytes=11_543_180,
     cmd=("./hello-app",),
     env={**DEFAULT_ENV, "PORT": "8080", "HELLO_VERSION": "1.0.0"},
-    programs={"hello-app": program({})},
+    programs={"hello-app": checked(program({}))},
     at_tag=_at_tag,
     summary='returns "Hello, world!", its version (1.0 or 2.0) and the pod\'s name',
 )

@@ -7,6 +7,7 @@ from typing import Final
 
 from podwire.emulator.userland.images.demos.hello_app import IMAGE as HELLO_APP
 from podwire.emulator.userland.images.demos.hello_app import program
+from podwire.emulator.userland.workloads.entry_point import checked
 
 IMAGE: Final = replace(
     HELLO_APP,
@@ -15,6 +16,6 @@ IMAGE: Final = replace(
         "us-docker.pkg.dev/google-samples/containers/gke/hello-app-cdn",
     ),
     tags=("1.0", "latest"),
-    programs={"hello-app": program({"Cache-Control": "max-age=86400,public"})},
+    programs={"hello-app": checked(program({"Cache-Control": "max-age=86400,public"}))},
     summary="hello-app with a Cache-Control header",
 )

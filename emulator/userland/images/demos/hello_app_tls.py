@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.userland.images.agnhost.certificate import CertificateError, server_context
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve, log, text_response
 from podwire.emulator.userland.workloads.image import Image
 
@@ -53,6 +54,6 @@ IMAGE: Final = Image(
     ),
     size_bytes=11_600_000,
     cmd=("./hello-app",),
-    programs={"hello-app": hello_app_tls},
+    programs={"hello-app": checked(hello_app_tls)},
     summary="hello-app over TLS, with the certificate in $TLS_CERT and $TLS_KEY",
 )

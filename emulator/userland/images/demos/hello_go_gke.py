@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import Response
 from podwire.emulator.userland.workloads.image import Image
@@ -29,6 +30,6 @@ IMAGE: Final = Image(
     size_bytes=6_500_000,
     cmd=("/hello",),
     exposed_ports=("80/tcp",),
-    programs={"hello": hello},
+    programs={"hello": checked(hello)},
     summary='returns {"message":"Hello"}; the backend of hello-frontend',
 )

@@ -6,6 +6,7 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import Response
 from podwire.emulator.userland.workloads.image import ETC_FILES, KUBERNETES_REGISTRIES, Image
@@ -54,7 +55,7 @@ IMAGE: Final = Image(
     exposed_ports=("80/tcp",),
     working_dir="/var/www/html",
     style="gnu",
-    programs={"apache2-foreground": apache},
+    programs={"apache2-foreground": checked(apache)},
     files=ETC_FILES,
     summary='php-apache: returns "OK!" after about 40 ms of work',
 )

@@ -6,6 +6,7 @@ import datetime
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.httpd import Response
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image, version_of
@@ -50,7 +51,9 @@ def _program(version: str) -> Program:
 
 
 def _at_tag(image: Image, tag: str) -> Image:
-    return replace(image, programs={"node": _program(version_of(tag) or "1")})
+    return replace(
+        image, programs={"node": checked(_program(version_of(tag) or "1"), script="server.js")}
+    )
 
 
 IMAGE: Final = Image(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image
 from podwire.emulator.userland.workloads.node_program import client_address, node_response
@@ -47,8 +48,11 @@ def _at_tag(image: Image, tag: str) -> Image:
     message = f"This is {tag} running in pod"
     if tag == "v3":
         failure = "Some internal error has occurred! This is pod {host}\n"
-        return replace(image, programs={"node": program(message, FIRST_ERROR, failure)})
-    return replace(image, programs={"node": program(message)})
+        return replace(
+            image,
+            programs={"node": checked(program(message, FIRST_ERROR, failure), script="app.js")},
+        )
+    return replace(image, programs={"node": checked(program(message), script="app.js")})
 
 
 IMAGE: Final = Image(
@@ -58,7 +62,7 @@ IMAGE: Final = Image(
     entrypoint=("node", "app.js"),
     env={**DEFAULT_ENV, "NODE_VERSION": "7.10.1"},
     style="gnu",
-    programs={"node": program("You've hit")},
+    programs={"node": checked(program("You've hit"), script="app.js")},
     files=ETC_FILES,
     at_tag=_at_tag,
     summary="returns \"You've hit\" and the pod's name; v3 fails after four requests",

@@ -7,6 +7,7 @@ from typing import Final
 
 from podwire.emulator.userland.images.demos.kubia import IMAGE as KUBIA
 from podwire.emulator.userland.images.demos.kubia import program
+from podwire.emulator.userland.workloads.entry_point import checked
 
 _FIRST_ERROR: Final = 6
 
@@ -15,6 +16,10 @@ IMAGE: Final = replace(
     names=("luksa/kubia-unhealthy",),
     tags=(),
     at_tag=None,
-    programs={"node": program("You've hit", _FIRST_ERROR, "I'm not well. Please restart me!")},
+    programs={
+        "node": checked(
+            program("You've hit", _FIRST_ERROR, "I'm not well. Please restart me!"), script="app.js"
+        )
+    },
     summary="kubia that fails after five requests, for liveness probes",
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import listen_and_serve
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image
 from podwire.emulator.userland.workloads.node_program import node_response
@@ -34,7 +35,7 @@ IMAGE: Final = Image(
     env={**DEFAULT_ENV, "NODE_VERSION": "4.4.2"},
     exposed_ports=("8080/tcp",),
     style="gnu",
-    programs={"node": node},
+    programs={"node": checked(node, script="server.js")},
     files=ETC_FILES,
     summary='returns "Hello Kubernetes!"',
 )

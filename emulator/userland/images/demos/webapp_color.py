@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.workloads.entry_point import checked
 from podwire.emulator.userland.workloads.go_program import flag_value, listen_and_serve
 from podwire.emulator.userland.workloads.image import DEFAULT_ENV, ETC_FILES, Image
 from podwire.emulator.userland.workloads.python_http import flask_response, flask_starts
@@ -59,7 +60,12 @@ def _program(version: str) -> Program:
 
 
 def _at_tag(image: Image, tag: str) -> Image:
-    return replace(image, programs={"python": _program("" if tag == "latest" else tag)})
+    return replace(
+        image,
+        programs={
+            "python": checked(_program("" if tag == "latest" else tag), "color=", script="app.py")
+        },
+    )
 
 
 IMAGE: Final = Image(

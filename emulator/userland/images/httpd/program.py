@@ -26,6 +26,7 @@ from podwire.emulator.userland.shell.http import (
     Exchange,
     ShortBodyError,
 )
+from podwire.emulator.userland.shell.options import OptionError, Syntax, not_emulated
 from podwire.emulator.userland.workloads.httpd import HttpService, Response, body_of, peer_of
 from podwire.emulator.userland.workloads.web_site import MONTHS, PART_BYTES, log_time
 
@@ -38,6 +39,8 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext, Program
 
 CONFIG: Final = f"{ROOT}/conf/httpd.conf"
+# The server always stays in the foreground (-X).
+_SYNTAX: Final = Syntax("D= f= k= t v X", missing="C c d E e h L l M S T V", most=0)
 _DAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
 # Apache's own defaults.
 COMMON: Final = '%h %l %u %t "%r" %>s %b'
@@ -277,14 +280,21 @@ def program(version: str) -> Program:
 
     async def httpd(ctx: ContainerContext) -> int:
         """Flags: ``-f FILE``, ``-t`` (only test the configuration), ``-v``, ``-D``."""
-        words = list(ctx.argv[1:])
-        if {"-v", "-V"} & set(words):
+        try:
+            args = _SYNTAX.parse(ctx.argv)
+            for name in args.values("D"):
+                if name not in ("FOREGROUND", "NO_DETACH"):
+                    raise not_emulated(f"-D {name}")
+            if args.value("k", "start") != "start":
+                raise not_emulated(f"-k {args.value('k')}")
+        except OptionError as error:
+            ctx.print_error(f"httpd: {error}")
+            return 1
+        if "v" in args:
             ctx.print(f"Server version: Apache/{version} (Unix)")
             return 0
-        path = CONFIG
-        if "-f" in words[:-1]:
-            path = words[words.index("-f") + 1]
-            path = path if path.startswith("/") else f"{ROOT}/{path}"
+        path = args.value("f", CONFIG)
+        path = path if path.startswith("/") else f"{ROOT}/{path}"
         try:
             config = load(ctx.files, path, Pattern)
         except ConfigError as error:
@@ -296,9 +306,9 @@ def program(version: str) -> Program:
                 f"name, using {ctx.addresses[-1]}. Set the 'ServerName' directive globally to "
                 "suppress this message"
             )
-            for _ in range(1 if "-t" in words else 2):
+            for _ in range(1 if "t" in args else 2):
                 ctx.print_error(line)
-        if "-t" in words:
+        if "t" in args:
             ctx.print_error("Syntax OK")
             return 0
         return await _Httpd(ctx, config, version).run()

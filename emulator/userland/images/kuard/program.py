@@ -251,7 +251,7 @@ async def kuard(ctx: ContainerContext, version: str) -> int:
     app = _Kuard(ctx, version)
     app.log_start()
     address = _flag(ctx, "address", _HTTP)
-    ports = [(int(address.rpartition(":")[2] or 8080), None)]
+    host, _, port = address.rpartition(":")
     serving = []
     if ctx.files.exists("/tls/kuard.crt") and ctx.files.exists("/tls/kuard.key"):
         try:
@@ -264,7 +264,7 @@ async def kuard(ctx: ContainerContext, version: str) -> int:
     else:
         log(ctx, "Could not find certificates to serve TLS")
     log(ctx, f"Serving on HTTP on {address}")
-    serving.append(listen_and_serve(ctx, app.handle, ports[0][0]))
+    serving.append(listen_and_serve(ctx, app.handle, int(port or 8080), host=host))
     tasks = [asyncio.ensure_future(each) for each in (*serving, app.keygen.run())]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
