@@ -61,7 +61,7 @@ class Services:
         self.processes = Processes()
         self.pods: NodeNetwork | None = None
         self.kubelet: Kubelet | None = None
-        self._system_pods: SystemPods | None = None
+        self.system_pods: SystemPods | None = None
         self.is_ready = False
         self.waiting_for = set(KUBERNETES if config.has_kubelet and config.runs_kubernetes else ())
         self.applied = Applied(env.clock)
@@ -133,7 +133,7 @@ class Services:
         """Stop the daemons until their pods start them; returns the task that waits for that."""
         from podwire.agents.node.system_pods.pods import SystemPods
 
-        system = self._system_pods = SystemPods(
+        system = self.system_pods = SystemPods(
             self._config, self._kernel, self.faults, pods, self._proxy_node()
         )
         self.waiting_for.add(SYSTEM_PODS)
@@ -196,7 +196,7 @@ class Services:
         )
 
     async def _run_kubeproxy(self) -> None:
-        config, uplink, system = self._config, self._uplink, self._system_pods
+        config, uplink, system = self._config, self._uplink, self.system_pods
         proxy = KubeProxyConfig(
             config.kubeconfig_of("kube-proxy"),
             self._proxy_node(),
@@ -226,8 +226,8 @@ class Services:
             self.host_namespaces,
             self.faults,
         )
-        if self._system_pods is not None:
-            kubelet = dataclasses.replace(kubelet, system_image=self._system_pods.image_of)
+        if self.system_pods is not None:
+            kubelet = dataclasses.replace(kubelet, system_image=self.system_pods.image_of)
         # The containers are tasks of the kubelet, so a fault only closes its gate.
         env = self.units[KUBELET].attach(self._daemon_env("kubelet"))
         await self.faults.programs.until_startable(KUBELET, env.on_ready)
@@ -247,8 +247,8 @@ class Services:
         self.units[KUBELET].on_restart = kubelet.node.register_again
         self.units[KUBELET].on_end = kubelet.server.abort_requests
         self.faults.watch(kubelet)
-        if self._system_pods is not None:
-            self._system_pods.watch(kubelet)
+        if self.system_pods is not None:
+            self.system_pods.watch(kubelet)
         kubelet.services.add_handler(self.applied.know_name)
         kubelet.services.add_handler(self._speaker.service_changed)
 

@@ -122,7 +122,13 @@ class PodContent:
         # Detect errors now, before the pod gets an address.
         for name, volume in self._build(pod, ()).items():
             if volume.host_path:
-                self._find_host_path(name, volume)
+                try:
+                    self._find_host_path(name, volume)
+                except VolumeError:
+                    # Upstream's manifests mount paths such as /sys/fs/bpf, which no daemon reads.
+                    image_of = self._config.system_image
+                    if image_of is None or not any(image_of(pod, each) for each in pod.containers):
+                        raise
 
     def _find_host_path(self, name: str, volume: VolumeFiles) -> None:
         """Check or make it on the node, unless real containers get it from this machine."""

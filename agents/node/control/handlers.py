@@ -129,6 +129,8 @@ class Handlers:
         pods = self._services.pods
         if pods is not None and pods.connected is not None:
             await pods.connected.wait()
+        if self._services.system_pods is not None:
+            await self._services.system_pods.until_ready()
 
     # -- faults ------------------------------------------------------------------------------------
 

@@ -13,7 +13,7 @@ from podwire.agents.kubeproxy.configuration import FILE, read_configuration
 from podwire.agents.kubeproxy.other_mode import remove_other_mode
 from podwire.agents.node.system_pods.container import DaemonContainer
 from podwire.agents.node.system_pods.kube_proxy import system_pods
-from podwire.agents.node.system_pods.startup import until_started
+from podwire.agents.node.system_pods.startup import find_worker, until_settled, until_started
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.oci.core.references import Reference
 from podwire.emulator.net.faults import CRASH, HANG, KUBE_PROXY, STOP
@@ -87,6 +87,12 @@ class SystemPods:
             for name in (unit for each in pod.containers for unit in each.units):
                 self._programs.report(name)
         on_ready("")
+
+    async def until_ready(self) -> None:
+        """Wait for the readiness that ``start`` left out because the node's peers were not up."""
+        for pod in self._pods:
+            if (worker := find_worker(pod, self._kubelet)) is not None:
+                await until_settled(worker, gathers=False)
 
     def _restart_now(self, unit: str) -> None:
         """End the backoff of a container whose daemon was healed."""

@@ -37,8 +37,12 @@ async def until_started(
     worker = await _arrival(pod, kubelet, SOON_S)
     if worker is None and await _is_expected(pod, config, servers):
         worker = await _arrival(pod, kubelet, ARRIVAL_S)
-    if worker is None:
-        return
+    if worker is not None:
+        await until_settled(worker, gathers=gathers)
+
+
+async def until_settled(worker: PodWorker, *, gathers: bool) -> None:
+    """Like ``until_started``, for a pod that has arrived."""
     # After a restart, the status of the pod is at first that of its former containers.
     former = {each.container_id for each in worker.record.containers.values() if each.ended}
     with contextlib.suppress(TimeoutError):
@@ -47,11 +51,16 @@ async def until_started(
                 await asyncio.sleep(POLL_S)
 
 
+def find_worker(pod: SystemPod, kubelet: Kubelet) -> PodWorker | None:
+    """Return the worker of the DaemonSet's current pod on this node."""
+    workers = (each for each in kubelet.workers.values() if not each.pod.deleting)
+    return next((each for each in workers if pod.owns(each.pod.obj)), None)
+
+
 async def _arrival(pod: SystemPod, kubelet: Kubelet, timeout_s: float) -> PodWorker | None:
     for _ in range(int(timeout_s / POLL_S)):
-        for worker in kubelet.workers.values():
-            if pod.owns(worker.pod.obj) and not worker.pod.deleting:
-                return worker
+        if (worker := find_worker(pod, kubelet)) is not None:
+            return worker
         await asyncio.sleep(POLL_S)
     return None
 
@@ -63,7 +72,9 @@ def _is_settled(worker: PodWorker, former: set[str], *, gathers: bool) -> bool:
     if not all(each.is_running for each in records):
         return False
     reported = (worker.pod.obj.get("status") or {}).get("containerStatuses") or ()
-    ready = {each["containerID"].partition("://")[2] for each in reported if each.get("ready")}
+    ready = {
+        each.get("containerID", "").partition("://")[2] for each in reported if each.get("ready")
+    }
     return gathers or all(each.container_id in ready for each in records)
 
 

@@ -194,6 +194,20 @@ async def test_calico_node(podwire_cluster: Cluster) -> None:
     assert "mtu 1300" in (await cluster.exec("web", "ip", "link", "show", "eth0")).stdout
     assert "calico_backend in ConfigMap calico-config" in await calico.warnings()
 
+    # What applying upstream's manifest adds.
+    volume = {"name": "bpffs", "hostPath": {"path": "/sys/fs/bpf", "type": "Directory"}}
+    mounts = [{"name": "bpffs", "mountPath": "/sys/fs/bpf"}]
+    init = {
+        "name": "install-cni",
+        "image": "calico/cni:v3.29.0",
+        "command": ["/opt/cni/bin/install"],
+    }
+    main = {"name": "calico-node", "image": "calico/node:v3.29.0", "volumeMounts": mounts}
+    await calico.edit({"volumes": [volume], "initContainers": [init], "containers": [main]})
+    await cluster.wait("daemonset/calico-node", namespace="kube-system")
+    assert "this init container is not emulated" in await calico.warnings()
+    assert "the container's image" in await calico.warnings()
+
 
 @cluster_of("weave")
 async def test_weave_net(podwire_cluster: Cluster) -> None:
