@@ -108,6 +108,8 @@ class NetFiles:
             for file, text in device_attributes(self.ns, device).items():
                 generated[f"{_SYS}{device}/{file}"] = partial(_content, name, text)
         directories = [_SYS + each for each in self.ns.devices]
+        if device in self.ns.devices and self.ns.devices[device].kind == "bridge":
+            directories.append(f"{_SYS}{device}/brif")
         files = MemoryFiles(self._clock, generated=generated, directories=directories, writable=())
         files.mode = 0o444
         return files

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.addr import LOOPBACK6
@@ -140,9 +141,10 @@ class PingSockets:
         if LOOPBACK6 in (sock.source, dst):
             source_for_ipv6(self._ns, sock.source, dst)
             size = icmpv4.HEADER_LEN + len(data)
-            sock.put(
-                EchoResponse(icmpv4.ECHO_REPLY, 0, dst, ipv4.DEFAULT_TTL, seq & 0xFFFF, size, data)
-            )
+            ttl = ipv4.DEFAULT_TTL
+            reply = EchoResponse(icmpv4.ECHO_REPLY, 0, dst, ttl, seq & 0xFFFF, size, data)
+            loop_back = self._settings.loop_back
+            loop_back(size, partial(loop_back, size, partial(sock.put, reply)))
             return
         source = sock.source or self._ns.source_address(dst)
         if source is None:

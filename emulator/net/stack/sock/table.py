@@ -13,6 +13,7 @@ from __future__ import annotations
 import errno
 import heapq
 from collections import defaultdict, deque
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.owner import CURRENT_OWNER
@@ -62,6 +63,7 @@ TIME_WAIT_REUSE_DELAY_S: Final = 1.0  # net.ipv4.tcp_tw_reuse_delay
 MAX_PACKET: Final = 65535  # an IPv4 packet's total length; lo's MTU is one more
 ANY: Final = Endpoint(0, 0)
 Key = tuple[int, int, int, int]
+_LOOPBACK_HEADER_LEN: Final = 32  # TCP with timestamps
 
 
 class SocketInfo(NamedTuple):
@@ -299,7 +301,11 @@ class SocketTable(LocalDelivery):
         return found
 
     def _loop_back(self, key: Key, segment: Segment) -> None:
-        """Deliver a segment that was sent to ::1; ``key`` is that of its sender."""
+        """Send a segment to ::1; ``key`` is that of its sender."""
+        deliver = partial(self._deliver_loopback, key, segment)
+        self.settings.loop_back(_LOOPBACK_HEADER_LEN + len(segment.payload), deliver)
+
+    def _deliver_loopback(self, key: Key, segment: Segment) -> None:
         key = (key[2], key[3], key[0], key[1])
         self._segments_in += 1
         connection = self._connections.get(key)

@@ -554,7 +554,7 @@ class TcpConnection:
                 self._transition(Input.TIMEOUT_2MSL)
             self._end(0, transition=self.state is not State.CLOSED)
             return
-        if snd.rto_at is not None and now >= snd.rto_at:
+        if snd.rto_at is not None and now >= snd.rto_at and snd.probe_at != snd.rto_at:
             self._retransmission_timeout()
         elif snd.probe_at is not None and now >= snd.probe_at and snd.on_probe_timeout(now):
             self.mib["TcpExtTCPLossProbes"] += 1

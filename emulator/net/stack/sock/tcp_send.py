@@ -258,12 +258,13 @@ class Sender:
         """Arm or cancel the probe timer (tcp_schedule_loss_probe)."""
         self.probe_at = None
         flight = self.nxt - self.una
-        # For a single segment Linux allows for a delayed ACK of 200 ms, which is the RTO.
-        least = self.mss if self.recovery is Recovery.OPEN else 0
-        if flight <= least or not self.sack_ok or self.una < self._probe_end:
+        if flight <= 0 or not self.sack_ok or self.una < self._probe_end:
             return
         srtt = self.rtt.srtt
-        if srtt is not None and self.recovery is not Recovery.LOSS:
+        if srtt is not None and flight <= self.mss and self.recovery is Recovery.OPEN:
+            # Linux allows for a delayed ACK of 200 ms, so the probe replaces the first timeout.
+            self.probe_at = now + self.rtt.rto() if self.rto_at is None else self.rto_at
+        elif srtt is not None and self.recovery is not Recovery.LOSS:
             delay_s = DELAYED_ACK_S if flight < 2 * self.mss else 0.0
             self.probe_at = now + 2 * srtt + PROBE_SLACK_S + delay_s
 
@@ -491,5 +492,5 @@ class Sender:
         data_stop = min(stop, end)
         payload = bytes(memoryview(self.buffer)[start - self.base : data_stop - self.base])
         gso_size = self.mss if len(payload) > self.mss else 0
-        flags = (FIN if stop > end else 0) | (PSH if data_stop == end else 0)
+        flags = (FIN if stop > end else 0) | (PSH if payload and data_stop == end else 0)
         return start, payload, flags, gso_size

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections import deque
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.net.addr import LOOPBACK6
@@ -277,10 +278,15 @@ class UdpSockets:
             raise OSError(errno.EMSGSIZE, "Message too long")
         source = Endpoint(source_for_ipv6(self._ns, sender.local.ip, remote.ip), sender.local.port)
         sender.dual_stack = True
+        datagram = Datagram(data, source, ttl or ipv4.DEFAULT_TTL)
+        deliver = partial(self._deliver_loopback, sender, remote, datagram)
+        self._settings.loop_back(udp.HEADER_LEN + len(data), deliver)
+
+    def _deliver_loopback(self, sender: UdpSocket, remote: Endpoint, datagram: Datagram) -> None:
         for sock in reversed(self._by_port.get(remote.port, [])):
             is_bound = sock.local.ip == LOOPBACK6 or (not sock.local.ip and sock.dual_stack)
-            if is_bound and sock.remote in (None, source):
-                sock.put(Datagram(data, source, ttl or ipv4.DEFAULT_TTL))
+            if is_bound and sock.remote in (None, datagram.source):
+                sock.put(datagram)
                 return
         if sender.remote is not None:
             sender.error = errno.ECONNREFUSED

@@ -419,7 +419,7 @@ EFFECTS: dict[str, tuple[str, Callable[[Lab], Any], Any, Any]] = {
     "tcp_keepalive_probes": ("2", keepalives, (7200, 75, 9), (7200, 75, 2)),
     "tcp_keepalive_time": ("60", keepalives, (7200, 75, 9), (60, 75, 9)),
     "tcp_mtu_probing": ("1", passes_black_hole, False, True),
-    "tcp_retries2": ("3", transmissions, 16, 4),
+    "tcp_retries2": ("3", transmissions, 17, 5),
     "tcp_rmem": ("4096 10240 10240", unread_kib, 100, 10),
     "tcp_syn_retries": ("2", syns, 7, 3),
     "tcp_synack_retries": ("1", syn_acks, 6, 2),
