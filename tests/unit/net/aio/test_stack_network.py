@@ -308,11 +308,11 @@ async def test_a_reader_that_pauses_makes_the_writer_pause_and_both_go_on(a, b) 
     await until(lambda: writer.lost is None)
 
 
-async def test_backlog_full_drops_further_syns(a: Host, b: Host) -> None:
+async def test_a_full_backlog_admits_no_more_connections(a: Host, b: Host) -> None:
     listener = b.sockets.tcp_listen(0, 80, backlog=2)
     clients = [a.sockets.tcp_connect(Endpoint(parse_ip(B), 80)) for _ in range(6)]
-    await until(lambda: len(listener.accept_queue) == 2 and listener.overflows > 0)
-    assert len(listener.accept_queue) <= 3
+    await until(lambda: listener.overflows > 0)
+    assert len(listener.accept_queue) == 3  # one more than the backlog, as on Linux
     for client in clients:
         client.abort()
 
