@@ -1,9 +1,4 @@
-"""All sockets of one network namespace: demultiplexing, listeners, timers, output.
-
-Input never sends.  A connection with pending output is put into the output queue, and ``poke``
-notifies the driver, which then calls ``handle_timer`` to fire due timers and drain the queue.  A
-burst of input therefore costs one round of output, and two sockets of one host cannot recurse into
-each other.
+"""All sockets of one network namespace: opening, demultiplexing, closing and listing.
 
 The only IPv6 address is ::1.  Its segments pass from socket to socket without becoming packets.
 """
@@ -11,32 +6,27 @@ The only IPv6 address is ::1.  Its segments pass from socket to socket without b
 from __future__ import annotations
 
 import errno
-import heapq
-from collections import defaultdict, deque
-from functools import partial
+from collections import defaultdict
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.owner import CURRENT_OWNER
-from podwire.emulator.net.addr import LOOPBACK6, format_ip
+from podwire.emulator.net.addr import LOOPBACK6
 from podwire.emulator.net.stack.hooks import LocalDelivery
-from podwire.emulator.net.stack.ip.family import IPV4
-from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, DropReason, IcmpError
+from podwire.emulator.net.stack.packet import ICMP, UDP, Drop, DropReason
+from podwire.emulator.net.stack.sock.connections import (
+    MAX_CONNECTIONS,
+    Key,
+)
 from podwire.emulator.net.stack.sock.listener import TcpListener
+from podwire.emulator.net.stack.sock.passive_open import PassiveOpen
 from podwire.emulator.net.stack.sock.ping import PingSocket, PingSockets
 from podwire.emulator.net.stack.sock.ports import check_local, pick_port, source_for_ipv6
-from podwire.emulator.net.stack.sock.settings import SocketSettings
-from podwire.emulator.net.stack.sock.syn_cookies import (
-    PERIOD_S,
-    keyed_hash,
-    make_cookie,
-    recover_syn,
-)
-from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection, TcpInfo
+from podwire.emulator.net.stack.sock.tcp import Endpoint, TcpConnection, TcpInfo
 from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.sock.udp import IcmpReport, UdpSocket, UdpSockets, unreachable_error
 from podwire.emulator.net.wire import icmpv4, tcp
-from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
-from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet, parse_segment
+from podwire.emulator.net.wire.tcp import ACK, RST, SYN
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, parse_segment
 
 if TYPE_CHECKING:
     import random
@@ -45,25 +35,12 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.sock.namespace import SocketNamespace
 
-# Half-open connections a listener keeps; Linux takes the smaller of tcp_max_syn_backlog (which
-# grows with memory) and the backlog.  More SYNs get a cookie, or are dropped.
-MAX_SYN_BACKLOG: Final = 1024
-# Connections in TIME_WAIT; the oldest end early beyond it (net.ipv4.tcp_max_tw_buckets; one takes
-# about 2 KB here).
-MAX_TIME_WAIT: Final = 4096
-# All connections of a namespace; a SYN beyond it is dropped, connect() gives ENOBUFS.
-MAX_CONNECTIONS: Final = 65536
-# Stateless replies (RST, SYN cookies) waiting for output; beyond it they are not sent.
-MAX_REPLIES: Final = 1024
 # A connection that replaces one in TIME_WAIT starts with a sequence number this far beyond the old
 # one's (tcp_conn_request).
 TIME_WAIT_REUSE_GAP: Final = 65535 + 2
 TIME_WAIT_REUSE_DELAY_S: Final = 1.0  # net.ipv4.tcp_tw_reuse_delay
 
-MAX_PACKET: Final = 65535  # an IPv4 packet's total length; lo's MTU is one more
 ANY: Final = Endpoint(0, 0)
-Key = tuple[int, int, int, int]
-_LOOPBACK_HEADER_LEN: Final = 32  # TCP with timestamps
 
 
 class SocketInfo(NamedTuple):
@@ -74,39 +51,18 @@ class SocketInfo(NamedTuple):
     socket: TcpConnection | TcpListener | UdpSocket | None = None
 
 
-class SocketTable(LocalDelivery):
+class SocketTable(PassiveOpen, LocalDelivery):
     """The transport layer of one namespace."""
 
     def __init__(
         self, ns: SocketNamespace, *, clock: Callable[[], float], rng: random.Random
     ) -> None:
         """``clock`` gives seconds (the loop's time); ``rng`` ports and sequence numbers."""
-        self._ns = ns
-        self.settings = SocketSettings()
-        self._clock = clock
-        self._rng = rng
-        self._secret = rng.getrandbits(64)
-        self._connections: dict[Key, TcpConnection] = {}
-        # When TCP last made progress with each neighbour; the neighbour table manages the keys.
-        self.progress_at: dict[int, float] = {}
-        self._listeners: dict[Endpoint, TcpListener] = {}
-        self._syn_queue: dict[Key, TcpListener] = {}
-        self._time_wait: dict[Key, TcpConnection] = {}
-        # The namespace's SNMP counters of rare events, by their names in ``nstat``.
-        self.mib: dict[str, int] = defaultdict(int)
-        self._segments_in = 0
-        self._segments_out = 0
+        super().__init__(ns, clock=clock, rng=rng)
         self._udp = UdpSockets(ns, rng, self.mib, self.settings)
         # Like raw sockets, they see ICMP errors and the segments that belong to no connection.
         self.raw_listeners: tuple[Callable[[Packet], None], ...] = ()
         self._ping = PingSockets(ns, rng, self.settings)
-        self.log: Callable[[str], None] | None = None  # writes to the kernel log
-        self._ready: deque[TcpConnection] = deque()
-        self._replies: deque[bytes] = deque()
-        self._heap: list[tuple[float, int, TcpConnection]] = []
-        self._heap_count = 0
-        self._ident = rng.getrandbits(16)
-        self._flushing = False
 
     # -- opening sockets -----------------------------------------------------------------------
 
@@ -207,29 +163,6 @@ class SocketTable(LocalDelivery):
         """Open an ICMP echo socket; see ``PingSockets.open``."""
         return self._ping.open(source)
 
-    def _new_connection(self, key: Key, iss: int | None = None) -> TcpConnection:
-        local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
-        connection = TcpConnection(
-            local,
-            remote,
-            iss=self._iss(key) if iss is None else iss,
-            mss=self._mss(key),
-            settings=self.settings,
-        )
-        connection.schedule = self._touch
-        connection.mib = self.mib
-        connection.opened_at = self._clock()
-        self._connections[key] = connection
-        return connection
-
-    def _mss(self, key: Key) -> int:
-        mtu = MAX_PACKET if key[2] == LOOPBACK6 else self._ns.route_mtu(key[2], key[0])
-        return max(MIN_MSS, min(mtu, MAX_PACKET) - 40)
-
-    def _iss(self, key: Key) -> int:
-        """RFC 6528: a clock of 4 µs plus a keyed hash of the four-tuple."""
-        return (int(self._clock() * 250_000) + keyed_hash(self._secret, key)) & SEQ_MASK
-
     # -- what arrives --------------------------------------------------------------------------
 
     def deliver(self, packet: Packet) -> Drop | None:
@@ -291,159 +224,6 @@ class SocketTable(LocalDelivery):
         )
         return segment is not None and self._syn_of_cookie(key, listener, segment) is not None
 
-    def _listener_of(self, key: Key) -> TcpListener | None:
-        listeners = self._listeners
-        found = listeners.get(Endpoint(key[0], key[1]))
-        if found is None:
-            found = listeners.get(Endpoint(0, key[1]))
-            if key[0] == LOOPBACK6 and found is not None and not found.dual_stack:
-                return None
-        return found
-
-    def _loop_back(self, key: Key, segment: Segment) -> None:
-        """Send a segment to ::1; ``key`` is that of its sender."""
-        deliver = partial(self._deliver_loopback, key, segment)
-        self.settings.loop_back(_LOOPBACK_HEADER_LEN + len(segment.payload), deliver)
-
-    def _deliver_loopback(self, key: Key, segment: Segment) -> None:
-        key = (key[2], key[3], key[0], key[1])
-        self._segments_in += 1
-        connection = self._connections.get(key)
-        if connection is not None and connection.state is State.TIME_WAIT and segment.flags == SYN:
-            self._forget(connection)
-            connection = None
-        if connection is None:
-            self._deliver_to_listener(key, segment, None)
-        elif connection.state is State.SYN_RECEIVED:
-            self._deliver_to_half_open(key, connection, segment)
-        else:
-            connection.receive_segment(segment, now=self._clock())
-            self._touch(connection)
-
-    def _deliver_to_listener(self, key: Key, segment: Segment, iss: int | None) -> Drop | None:
-        listener = self._listener_of(key)
-        flags = segment.flags
-        if flags & RST:
-            return Drop(DropReason.NO_SOCKET, f"tcp port {key[1]}: RST for an unknown connection")
-        if listener is not None and (syn := self._syn_of_cookie(key, listener, segment)):
-            return self._accept_cookie(key, listener, syn, segment)
-        if listener is None or flags & ACK:
-            self._reset(key, segment)
-            return Drop(DropReason.NO_SOCKET, f"tcp port {key[1]}")
-        if not flags & SYN or flags & FIN:
-            return Drop(DropReason.BAD_HEADER, "neither SYN nor ACK for a listening port")
-        is_flooded = listener.half_open >= min(listener.backlog, MAX_SYN_BACKLOG)
-        cookies = self.settings.syncookies
-        if not listener.full and (cookies == 2 or (cookies and is_flooded)):
-            self._send_cookie(key, listener, segment)
-            return None
-        if listener.full or is_flooded:
-            listener.overflows += 1
-            self.mib["TcpExtListenOverflows" if listener.full else "TcpExtTCPReqQFullDrop"] += 1
-            return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: backlog is full")
-        if len(self._connections) >= MAX_CONNECTIONS:
-            return Drop(DropReason.QUEUE_FULL, "too many connections")
-        self._open_passively(key, listener, segment, iss)
-        return None
-
-    def _send_cookie(self, key: Key, listener: TcpListener, syn: Segment) -> None:
-        """Reply to a SYN without keeping a connection."""
-        settings, now = self.settings, self._clock()
-        if listener.cookie_at is None and settings.syncookies != 2 and self.log is not None:
-            ip = "[::1]" if listener.local.ip == LOOPBACK6 else format_ip(listener.local.ip)
-            text = f"Possible SYN flooding on port {ip}:{key[1]}. Sending cookies."
-            self.log(f"TCP: request_sock_TCP: {text}")
-        listener.cookie_at = now
-        self.mib["TcpExtTCPReqQFullDoCookies"] += 1
-        self.mib["TcpExtSyncookiesSent"] += 1
-        scale = None if syn.options.wscale is None else settings.window_scale
-        options = tcp.Options(mss=self._mss(key), wscale=scale, sack_ok=syn.options.sack_ok)
-        cookie = make_cookie(keyed_hash(self._secret, key), syn, now)
-        ack, window = (syn.seq + 1) & SEQ_MASK, min(settings.receive_buffer, 0xFFFF)
-        self._reply(key, Segment(cookie, ack, SYN | ACK, window, b"", options))
-
-    def _syn_of_cookie(self, key: Key, listener: TcpListener, segment: Segment) -> Segment | None:
-        if listener.cookie_at is None or segment.flags & (SYN | ACK | RST) != ACK:
-            return None
-        now = self._clock()
-        if now > listener.cookie_at + 2 * PERIOD_S or not self.settings.syncookies:
-            return None
-        return recover_syn(keyed_hash(self._secret, key), segment, now)
-
-    def _accept_cookie(
-        self, key: Key, listener: TcpListener, syn: Segment, ack: Segment
-    ) -> Drop | None:
-        """Create the connection as if it had replied to the SYN, and complete the handshake.
-
-        With a full accept queue it stays half-open, where Linux forgets it: packets arrive in
-        batches here, so the queue is often full for an instant.
-        """
-        self.mib["TcpExtSyncookiesRecv"] += 1
-        if listener.half_open > MAX_SYN_BACKLOG or len(self._connections) >= MAX_CONNECTIONS:
-            return self._overflow(key, listener)
-        connection = self._open_passively(key, listener, syn, (ack.ack - 1) & SEQ_MASK)
-        connection.segments_to_send(now=self._clock())
-        return self._deliver_to_half_open(key, connection, ack)
-
-    def _open_passively(
-        self, key: Key, listener: TcpListener, syn: Segment, iss: int | None
-    ) -> TcpConnection:
-        connection = self._new_connection(key, iss)
-        self._syn_queue[key] = listener
-        listener.half_open += 1
-        connection.accept(syn)
-        return connection
-
-    def _overflow(self, key: Key, listener: TcpListener) -> Drop:
-        listener.overflows += 1
-        self.mib["TcpExtListenOverflows"] += 1
-        return Drop(DropReason.QUEUE_FULL, f"tcp port {key[1]}: accept queue is full")
-
-    def _deliver_to_half_open(
-        self, key: Key, connection: TcpConnection, segment: Segment
-    ) -> Drop | None:
-        listener = self._syn_queue.get(key)
-        if listener is not None and listener.full and not segment.flags & (RST | SYN):
-            # As Linux: ignore the ACK; the SYN,ACK is sent again later.
-            return self._overflow(key, listener)
-        connection.receive_segment(segment, now=self._clock())
-        self._touch(connection)
-        if listener is not None and connection.state is not State.SYN_RECEIVED:
-            self._leave_syn_queue(key, listener)
-            if connection.state is not State.CLOSED:
-                self.mib["TcpPassiveOpens"] += 1
-                listener.accept_queue.append(connection)
-                listener.notify()
-        return None
-
-    def _leave_syn_queue(self, key: Key, listener: TcpListener) -> None:
-        del self._syn_queue[key]
-        listener.half_open -= 1
-
-    def _reset(self, key: Key, segment: Segment) -> None:
-        """Reset the sender of a segment without a connection (RFC 9293 section 3.10.7.1)."""
-        if len(self._replies) >= MAX_REPLIES:
-            return
-        if segment.flags & ACK:
-            reset = Segment(segment.ack, 0, RST, 0)
-        else:
-            reset = Segment(0, (segment.seq + segment.length) & SEQ_MASK, RST | ACK, 0)
-        self.mib["TcpOutRsts"] += 1
-        self._reply(key, reset)
-
-    def _reply(self, key: Key, segment: Segment) -> None:
-        """Send a segment that belongs to no connection."""
-        if len(self._replies) >= MAX_REPLIES:
-            return
-        self._ident = (self._ident + 1) & 0xFFFF
-        self._segments_out += 1
-        if key[0] == LOOPBACK6:
-            self._loop_back(key, segment)
-            return
-        ttl = self.settings.default_ttl
-        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, segment, ttl))
-        self._poke()
-
     def icmp_error(self, packet: Packet) -> None:
         """Deliver an ICMP error to the socket whose packet it quotes."""
         quoted = packet.quoted()
@@ -470,112 +250,6 @@ class SocketTable(LocalDelivery):
     def icmp_echo_reply(self, packet: Packet) -> None:
         """An ICMP echo reply arrived."""
         self._ping.echo_reply(packet)
-
-    # -- timers and output ---------------------------------------------------------------------
-
-    def _poke(self) -> None:
-        if not self._flushing:
-            self._ns.poke()
-
-    def _touch(self, connection: TcpConnection) -> None:
-        """Queue a connection for output."""
-        if not connection.queued_for_output:
-            connection.queued_for_output = True
-            self._ready.append(connection)
-            if len(self._ready) == 1:
-                self._poke()
-
-    def get_timer(self) -> float | None:
-        """Return when to call ``handle_timer``: immediately if output is pending."""
-        if self._ready or self._replies:
-            return self._clock()
-        heap = self._heap
-        while heap and heap[0][0] != heap[0][2].timer_at:
-            heapq.heappop(heap)  # its connection is closed, or has an earlier entry
-        return heap[0][0] if heap else None
-
-    def handle_timer(self) -> None:
-        """Fire what is due and send what waits.
-
-        What becomes due while sending (a connection of this host to itself) is left for the next
-        call, so that one call is bounded.
-        """
-        now = self._clock()
-        heap = self._heap
-        while heap and heap[0][0] <= now:
-            at, _, connection = heapq.heappop(heap)
-            if at != connection.timer_at:
-                continue  # an earlier entry was for this connection too
-            connection.timer_at = None
-            due = connection.get_timer()
-            if due is not None and due <= now:
-                connection.handle_timer(now=now)
-                self._touch(connection)
-            else:
-                self._arm(connection)
-        self._flushing = True
-        try:
-            for _ in range(len(self._replies)):
-                self._ns.output(self._replies.popleft())
-            for _ in range(len(self._ready)):
-                self._flush(self._ready.popleft(), now)
-        finally:
-            self._flushing = False
-        if self._ready or self._replies:
-            self._ns.poke()
-
-    def _flush(self, connection: TcpConnection, now: float) -> None:
-        connection.queued_for_output = False
-        (src, sport), (dst, dport) = connection.local, connection.remote
-        for segment in connection.segments_to_send(now=now):
-            self._ident = (self._ident + 1) & 0xFFFF
-            size = segment.gso_size
-            self._segments_out += -(-len(segment.payload) // size) if size else 1
-            if dst == LOOPBACK6:
-                self._loop_back((src, sport, dst, dport), segment)
-                continue
-            packet = emit_packet(
-                src, dst, sport, dport, self._ident, segment, self.settings.default_ttl
-            )
-            drop = self._ns.output(packet, gso_size=segment.gso_size)
-            if drop is not None and (drop.icmp is not None or drop.mtu):
-                self._dropped(connection, segment, drop)
-        state = connection.state
-        if state is State.CLOSED:
-            self._forget(connection)
-            return
-        if state is State.TIME_WAIT:
-            self._keep_time_wait(connection)
-        self._arm(connection)
-
-    def _dropped(self, connection: TcpConnection, segment: Segment, drop: Drop) -> None:
-        """Handle a segment that this host dropped like an ICMP error from a router."""
-        icmp_type, code = IPV4.icmp_errors[drop.icmp or IcmpError.TOO_BIG]
-        connection.receive_icmp(icmp_type, code, drop.mtu, segment.seq)
-
-    def _arm(self, connection: TcpConnection) -> None:
-        at = connection.get_timer()
-        if at is not None and (connection.timer_at is None or at < connection.timer_at):
-            connection.timer_at = at
-            self._heap_count += 1
-            heapq.heappush(self._heap, (at, self._heap_count, connection))
-
-    def _keep_time_wait(self, connection: TcpConnection) -> None:
-        self._time_wait[(*connection.local, *connection.remote)] = connection
-        if len(self._time_wait) > MAX_TIME_WAIT:
-            self.mib["TcpExtTCPTimeWaitOverflow"] += 1
-            self._forget(next(iter(self._time_wait.values())))
-
-    def _forget(self, connection: TcpConnection) -> None:
-        key = (*connection.local, *connection.remote)
-        connection.timer_at = None
-        if self._connections.get(key) is connection:
-            del self._connections[key]
-            self.mib["TcpRetransSegs"] += connection.snd.retransmits
-            self._time_wait.pop(key, None)
-            listener = self._syn_queue.get(key)
-            if listener is not None:
-                self._leave_syn_queue(key, listener)
 
     # -- closing -------------------------------------------------------------------------------
 

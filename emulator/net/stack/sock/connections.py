@@ -1,0 +1,224 @@
+"""The TCP connections of one network namespace: their timers and their output.
+
+Input never sends.  A connection with pending output is put into the output queue, and ``poke``
+notifies the driver, which then calls ``handle_timer`` to fire due timers and drain the queue.  A
+burst of input therefore costs one round of output, and two sockets of one host cannot recurse into
+each other.
+"""
+
+from __future__ import annotations
+
+import heapq
+from abc import ABC, abstractmethod
+from collections import defaultdict, deque
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.addr import LOOPBACK6
+from podwire.emulator.net.stack.ip.family import IPV4
+from podwire.emulator.net.stack.packet import Drop, IcmpError
+from podwire.emulator.net.stack.sock.settings import SocketSettings
+from podwire.emulator.net.stack.sock.syn_cookies import (
+    keyed_hash,
+)
+from podwire.emulator.net.stack.sock.tcp import MIN_MSS, Endpoint, TcpConnection
+from podwire.emulator.net.stack.sock.tcp_state import State
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment, emit_packet
+
+if TYPE_CHECKING:
+    import random
+    from collections.abc import Callable
+
+    from podwire.emulator.net.stack.sock.listener import TcpListener
+    from podwire.emulator.net.stack.sock.namespace import SocketNamespace
+
+# Connections in TIME_WAIT; the oldest end early beyond it (net.ipv4.tcp_max_tw_buckets; one takes
+# about 2 KB here).
+MAX_TIME_WAIT: Final = 4096
+# All connections of a namespace; a SYN beyond it is dropped, connect() gives ENOBUFS.
+MAX_CONNECTIONS: Final = 65536
+# Stateless replies (RST, SYN cookies) waiting for output; beyond it they are not sent.
+MAX_REPLIES: Final = 1024
+MAX_PACKET: Final = 65535  # an IPv4 packet's total length; lo's MTU is one more
+
+Key = tuple[int, int, int, int]
+
+
+class ConnectionTable(ABC):
+    """The lowest layer of ``SocketTable``."""
+
+    def __init__(
+        self, ns: SocketNamespace, *, clock: Callable[[], float], rng: random.Random
+    ) -> None:
+        """``clock`` gives seconds (the loop's time); ``rng`` ports and sequence numbers."""
+        self._ns = ns
+        self.settings = SocketSettings()
+        self._clock = clock
+        self._rng = rng
+        self._secret = rng.getrandbits(64)
+        self._connections: dict[Key, TcpConnection] = {}
+        # When TCP last made progress with each neighbour; the neighbour table manages the keys.
+        self.progress_at: dict[int, float] = {}
+        self._listeners: dict[Endpoint, TcpListener] = {}
+        self._syn_queue: dict[Key, TcpListener] = {}
+        self._time_wait: dict[Key, TcpConnection] = {}
+        # The namespace's SNMP counters of rare events, by their names in ``nstat``.
+        self.mib: dict[str, int] = defaultdict(int)
+        self._segments_in = 0
+        self._segments_out = 0
+        self.log: Callable[[str], None] | None = None  # writes to the kernel log
+        self._ready: deque[TcpConnection] = deque()
+        self._replies: deque[bytes] = deque()
+        self._heap: list[tuple[float, int, TcpConnection]] = []
+        self._heap_count = 0
+        self._ident = rng.getrandbits(16)
+        self._flushing = False
+
+    @abstractmethod
+    def _loop_back(self, key: Key, segment: Segment) -> None:
+        """Deliver a segment that was sent to ::1; ``key`` is that of its sender."""
+
+    def _new_connection(self, key: Key, iss: int | None = None) -> TcpConnection:
+        local, remote = Endpoint(key[0], key[1]), Endpoint(key[2], key[3])
+        connection = TcpConnection(
+            local,
+            remote,
+            iss=self._iss(key) if iss is None else iss,
+            mss=self._mss(key),
+            settings=self.settings,
+        )
+        connection.schedule = self._touch
+        connection.mib = self.mib
+        connection.opened_at = self._clock()
+        self._connections[key] = connection
+        return connection
+
+    def _mss(self, key: Key) -> int:
+        mtu = MAX_PACKET if key[2] == LOOPBACK6 else self._ns.route_mtu(key[2], key[0])
+        return max(MIN_MSS, min(mtu, MAX_PACKET) - 40)
+
+    def _iss(self, key: Key) -> int:
+        """RFC 6528: a clock of 4 µs plus a keyed hash of the four-tuple."""
+        return (int(self._clock() * 250_000) + keyed_hash(self._secret, key)) & SEQ_MASK
+
+    def _leave_syn_queue(self, key: Key, listener: TcpListener) -> None:
+        del self._syn_queue[key]
+        listener.half_open -= 1
+
+    def _reply(self, key: Key, segment: Segment) -> None:
+        """Send a segment that belongs to no connection."""
+        if len(self._replies) >= MAX_REPLIES:
+            return
+        self._ident = (self._ident + 1) & 0xFFFF
+        self._segments_out += 1
+        if key[0] == LOOPBACK6:
+            self._loop_back(key, segment)
+            return
+        ttl = self.settings.default_ttl
+        self._replies.append(emit_packet(key[0], key[2], key[1], key[3], self._ident, segment, ttl))
+        self._poke()
+
+    # -- timers and output ---------------------------------------------------------------------
+
+    def _poke(self) -> None:
+        if not self._flushing:
+            self._ns.poke()
+
+    def _touch(self, connection: TcpConnection) -> None:
+        """Queue a connection for output."""
+        if not connection.queued_for_output:
+            connection.queued_for_output = True
+            self._ready.append(connection)
+            if len(self._ready) == 1:
+                self._poke()
+
+    def get_timer(self) -> float | None:
+        """Return when to call ``handle_timer``: immediately if output is pending."""
+        if self._ready or self._replies:
+            return self._clock()
+        heap = self._heap
+        while heap and heap[0][0] != heap[0][2].timer_at:
+            heapq.heappop(heap)  # its connection is closed, or has an earlier entry
+        return heap[0][0] if heap else None
+
+    def handle_timer(self) -> None:
+        """Fire what is due and send what waits.
+
+        What becomes due while sending (a connection of this host to itself) is left for the next
+        call, so that one call is bounded.
+        """
+        now = self._clock()
+        heap = self._heap
+        while heap and heap[0][0] <= now:
+            at, _, connection = heapq.heappop(heap)
+            if at != connection.timer_at:
+                continue  # an earlier entry was for this connection too
+            connection.timer_at = None
+            due = connection.get_timer()
+            if due is not None and due <= now:
+                connection.handle_timer(now=now)
+                self._touch(connection)
+            else:
+                self._arm(connection)
+        self._flushing = True
+        try:
+            for _ in range(len(self._replies)):
+                self._ns.output(self._replies.popleft())
+            for _ in range(len(self._ready)):
+                self._flush(self._ready.popleft(), now)
+        finally:
+            self._flushing = False
+        if self._ready or self._replies:
+            self._ns.poke()
+
+    def _flush(self, connection: TcpConnection, now: float) -> None:
+        connection.queued_for_output = False
+        (src, sport), (dst, dport) = connection.local, connection.remote
+        for segment in connection.segments_to_send(now=now):
+            self._ident = (self._ident + 1) & 0xFFFF
+            size = segment.gso_size
+            self._segments_out += -(-len(segment.payload) // size) if size else 1
+            if dst == LOOPBACK6:
+                self._loop_back((src, sport, dst, dport), segment)
+                continue
+            packet = emit_packet(
+                src, dst, sport, dport, self._ident, segment, self.settings.default_ttl
+            )
+            drop = self._ns.output(packet, gso_size=segment.gso_size)
+            if drop is not None and (drop.icmp is not None or drop.mtu):
+                self._dropped(connection, segment, drop)
+        state = connection.state
+        if state is State.CLOSED:
+            self._forget(connection)
+            return
+        if state is State.TIME_WAIT:
+            self._keep_time_wait(connection)
+        self._arm(connection)
+
+    def _dropped(self, connection: TcpConnection, segment: Segment, drop: Drop) -> None:
+        """Handle a segment that this host dropped like an ICMP error from a router."""
+        icmp_type, code = IPV4.icmp_errors[drop.icmp or IcmpError.TOO_BIG]
+        connection.receive_icmp(icmp_type, code, drop.mtu, segment.seq)
+
+    def _arm(self, connection: TcpConnection) -> None:
+        at = connection.get_timer()
+        if at is not None and (connection.timer_at is None or at < connection.timer_at):
+            connection.timer_at = at
+            self._heap_count += 1
+            heapq.heappush(self._heap, (at, self._heap_count, connection))
+
+    def _keep_time_wait(self, connection: TcpConnection) -> None:
+        self._time_wait[(*connection.local, *connection.remote)] = connection
+        if len(self._time_wait) > MAX_TIME_WAIT:
+            self.mib["TcpExtTCPTimeWaitOverflow"] += 1
+            self._forget(next(iter(self._time_wait.values())))
+
+    def _forget(self, connection: TcpConnection) -> None:
+        key = (*connection.local, *connection.remote)
+        connection.timer_at = None
+        if self._connections.get(key) is connection:
+            del self._connections[key]
+            self.mib["TcpRetransSegs"] += connection.snd.retransmits
+            self._time_wait.pop(key, None)
+            listener = self._syn_queue.get(key)
+            if listener is not None:
+                self._leave_syn_queue(key, listener)
