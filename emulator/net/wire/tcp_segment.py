@@ -1,7 +1,7 @@
 """TCP segments as the TCP state machine sees them, and their encoding (RFC 9293 section 3.1).
 
 This is the codec of the hot path: one ``struct`` call per header, and options are parsed only if
-present.  Sequence numbers are the 32-bit values on the wire; ``stack/sock/tcp.py`` unwraps them.
+present.  Sequence numbers are the 32-bit values on the wire; ``sock/tcp_input.py`` unwraps them.
 """
 
 from __future__ import annotations

@@ -1,0 +1,273 @@
+"""How a TCP connection handles arriving segments and ICMP errors; see ``tcp.py``."""
+
+from __future__ import annotations
+
+import errno
+from typing import Final
+
+from podwire.emulator.net.stack.sock.tcp_output import DEFAULT_MSS, TcpOutput
+from podwire.emulator.net.stack.sock.tcp_receive import Receiver
+from podwire.emulator.net.stack.sock.tcp_send import DELAYED_ACK_S
+from podwire.emulator.net.stack.sock.tcp_state import RECEIVING, Input, State
+from podwire.emulator.net.wire.tcp import ACK, FIN, RST, SYN
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK, Segment
+
+MIN_MSS: Final = 48  # TCP_MIN_SND_MSS: so no peer can make us send tiny segments
+TIME_WAIT_S: Final = 60.0  # TCP_TIMEWAIT_LEN
+
+# icmp_err_convert of Linux: (errno, fatal for an established connection's socket if it asks).
+ICMP_UNREACHABLE_ERRNO: Final[dict[int, int]] = {
+    0: errno.ENETUNREACH,
+    1: errno.EHOSTUNREACH,
+    2: errno.ENOPROTOOPT,
+    3: errno.ECONNREFUSED,
+    4: errno.EMSGSIZE,
+    5: errno.EOPNOTSUPP,
+    6: errno.ENETUNREACH,
+    7: errno.EHOSTDOWN,
+    8: errno.ENONET,
+    9: errno.ENETUNREACH,
+    10: errno.EHOSTUNREACH,
+    11: errno.ENETUNREACH,
+    12: errno.EHOSTUNREACH,
+    13: errno.EHOSTUNREACH,
+    14: errno.EHOSTUNREACH,
+    15: errno.EHOSTUNREACH,
+}
+
+
+def icmp_errno(icmp_type: int, code: int) -> int:
+    """The errno Linux gives for an ICMP error; 0 for types that are none."""
+    if icmp_type == 3:
+        return ICMP_UNREACHABLE_ERRNO.get(code, errno.EHOSTUNREACH)
+    if icmp_type == 11:
+        return errno.EHOSTUNREACH
+    if icmp_type == 12:
+        return errno.EPROTO
+    return 0
+
+
+class TcpInput(TcpOutput):
+    """The part of ``TcpConnection`` that follows RFC 9293 section 3.10.7."""
+
+    __slots__ = ()
+
+    def receive_segment(self, segment: Segment, *, now: float) -> None:
+        """Take one segment (or super-segment) addressed to this connection."""
+        state = self.state
+        if state is State.CLOSED:
+            return
+        if state is State.SYN_SENT:
+            self._receive_in_syn_sent(segment, now)
+            return
+        rcv = self.rcv
+        payload = segment.payload
+        flags = segment.flags
+        seq = rcv.next + ((segment.seq - rcv.next + 0x80000000) & SEQ_MASK) - 0x80000000
+        if state is State.SYN_RECEIVED and flags & SYN and seq == rcv.next - 1:
+            if not flags & ACK:
+                self._syn_due = True  # our SYN,ACK was lost
+                return
+            seq += 1  # the other half of a simultaneous open
+            flags &= ~SYN
+        end = seq + len(payload)
+        self._probes = 0
+        if self._keepalive is not None:
+            self._keepalive.heard(now)
+
+        # First, check the sequence number (with Linux's bounds: tcp_sequence()).
+        if end < rcv.acked or seq > max(rcv.advertised, rcv.next):
+            if flags & RST:
+                return
+            if state is State.TIME_WAIT and flags & FIN:
+                self._linger_at = now + TIME_WAIT_S
+            if payload or flags & (FIN | SYN):
+                self._owe_ack()
+            else:
+                self._send_challenge_ack(now)
+            return
+        # Second, check RST (RFC 5961 section 3.2: only the exact number resets).
+        if flags & RST:
+            if seq == rcv.next:
+                self._receive_reset()
+            else:
+                self._send_challenge_ack(now)
+            return
+        # Fourth, check SYN (RFC 5961 section 4.2).
+        if flags & SYN:
+            self._send_challenge_ack(now)
+            return
+        # Fifth, check ACK.
+        if not flags & ACK or not self._receive_ack(segment, seq, flags, now):
+            return
+        # Seventh and eighth, process text and FIN.
+        if payload or flags & FIN:
+            self._receive_text(seq, payload, flags, now)
+
+    def _take_syn(self, syn: Segment) -> None:
+        """Learn the peer's sequence number and options."""
+        options = syn.options
+        snd = self.snd
+        self.rcv = Receiver(syn.seq + 1, self.mss, self.settings.receive_buffer)
+        snd.set_mss(max(MIN_MSS, min(self.mss, options.mss or DEFAULT_MSS)))
+        if self.settings.mtu_probing > 1:
+            snd.search_mtu()
+        if options.wscale is not None:
+            self.rcv.scale = self._window_scale
+        snd.scale = min(options.wscale or 0, 14)  # RFC 7323 section 2.3
+        snd.sack_ok = options.sack_ok
+
+    def _receive_in_syn_sent(self, segment: Segment, now: float) -> None:
+        flags = segment.flags
+        snd = self.snd
+        ack_ok = bool(flags & ACK) and segment.ack == snd.nxt & SEQ_MASK and snd.nxt > self._iss
+        if flags & ACK and not ack_ok:
+            if not flags & RST:
+                self._send_reset(Segment(segment.ack, 0, RST, 0))
+            return
+        if flags & RST:
+            if ack_ok:
+                self._end(errno.ECONNREFUSED)
+            return
+        if not flags & SYN:
+            return
+        self._take_syn(segment)
+        snd.start_window(segment.window, segment.seq, snd.nxt)
+        if ack_ok:
+            self._establish(Input.SYN_ACK, now)
+            self._ack_now = True
+            if segment.payload:
+                self._receive_text(segment.seq + 1, segment.payload, flags, now)
+        else:
+            self._transition(Input.SYN)
+            self._syn_due = True
+
+    def _establish(self, event: Input, now: float) -> None:
+        snd = self.snd
+        snd.una = snd.nxt = self._iss + 1
+        snd.rexmit = snd.lost_end = snd.recover = snd.una
+        snd.rto_at = None
+        if self._retries == 0:
+            snd.sample_syn(now)
+        snd.rtt.backoff = 0
+        self._retries = 0
+        self._syn_due = False
+        self._transition(event)
+        if snd.fin_queued:
+            self._transition(Input.CLOSE)
+        self.notify()
+
+    def _receive_ack(self, segment: Segment, seq: int, flags: int, now: float) -> bool:
+        """Process the ACK field; False if the segment ends here."""
+        snd = self.snd
+        una = snd.una
+        ack = una + ((segment.ack - una + 0x80000000) & SEQ_MASK) - 0x80000000
+        window = segment.window << snd.scale
+        if self.state is State.SYN_RECEIVED:
+            if not una < ack <= snd.nxt:
+                self._send_reset(Segment(segment.ack, 0, RST, 0))
+                return False
+            self._establish(Input.SYN_ACKED, now)
+            snd.start_window(window, seq, ack)
+            una = snd.una
+        if ack > snd.nxt:
+            self._send_challenge_ack(now)
+            return False
+        if ack < una:
+            if ack < una - max(snd.max_window, 1):
+                self._send_challenge_ack(now)  # RFC 5961 section 5.2
+                return False
+            ack = una
+        sack = [
+            (una + ((left - una) & SEQ_MASK), una + ((right - una) & SEQ_MASK))
+            for left, right in segment.options.sack
+        ]
+        pure = not segment.payload and not flags & (SYN | FIN)
+        if snd.on_ack(seq, ack, window, sack, pure=pure, now=now):
+            self._retries = 0
+            self.soft_error = 0
+            if self.wants_write_space:
+                self.notify()
+            if snd.fin_queued and snd.fin_acked:
+                self._fin_acked(now)
+        return self.state is not State.CLOSED
+
+    def _fin_acked(self, now: float) -> None:
+        state = self.state
+        if state not in (State.FIN_WAIT_1, State.CLOSING, State.LAST_ACK):
+            return
+        self._transition(Input.FIN_ACKED)
+        if self.state is State.FIN_WAIT_2 and self.orphan:
+            self._linger_at = now + self.settings.fin_timeout_s
+        elif self.state is State.TIME_WAIT:
+            self._enter_time_wait(now)
+        elif self.state is State.CLOSED:
+            self._end(0, transition=False)
+
+    def _receive_text(self, seq: int, payload: bytes, flags: int, now: float) -> None:
+        if self.state not in RECEIVING:
+            if self.state is State.TIME_WAIT:
+                self._owe_ack()
+                self._linger_at = now + TIME_WAIT_S
+            return
+        rcv = self.rcv
+        if self.orphan and payload and seq + len(payload) > rcv.next:
+            self.abort(errno.ECONNRESET)  # no program will read it (RFC 9293 section 3.10.4)
+            return
+        before = rcv.queued
+        in_order = rcv.accept(seq, payload, bool(flags & FIN))
+        if rcv.eof:
+            self._ack_now = True
+            self._transition(Input.FIN)
+            if self.state is State.TIME_WAIT:
+                self._enter_time_wait(now)
+        elif not in_order or rcv.has_gap:
+            self._owe_ack()
+        elif rcv.unacked >= 2 * rcv.mss:
+            self._ack_now = True
+            if rcv.scale and self.snd.rtt.srtt is not None:
+                rcv.grow(now, self.snd.rtt.srtt, self.settings.max_receive_buffer)
+        elif payload and self._delack_at is None:
+            self._delack_at = now + DELAYED_ACK_S
+        if rcv.eof or rcv.queued != before:
+            self.notify()
+
+    def _enter_time_wait(self, now: float) -> None:
+        self._linger_at = now + TIME_WAIT_S
+        self.snd.rto_at = self._keepalive = None
+
+    def _receive_reset(self) -> None:
+        match self.state:
+            case State.SYN_RECEIVED:
+                self._end(errno.ECONNREFUSED)
+            case State.CLOSE_WAIT:
+                self._end(errno.EPIPE)
+            case State.TIME_WAIT | State.CLOSING | State.LAST_ACK:
+                self._end(0)
+            case _:
+                self._end(errno.ECONNRESET)
+
+    def receive_icmp(self, icmp_type: int, code: int, mtu: int, seq: int) -> None:
+        """An ICMP error quoted a segment of ours with wire sequence number ``seq``.
+
+        Handled as Linux does: fatal while connecting, else only remembered for the timeout
+        (RFC 5927); a smaller path MTU cuts the segments.  ``mtu`` 0 means the router named none.
+        """
+        snd = self.snd
+        quoted = snd.una + ((seq - snd.una + 0x80000000) & SEQ_MASK) - 0x80000000
+        if self.state is State.CLOSED or not snd.una <= quoted <= snd.nxt:
+            return
+        if icmp_type == 3 and code == 4:
+            mss = max(MIN_MSS, (mtu or 576) - 40)
+            if mss < snd.mss:
+                self.mss = min(self.mss, mss)
+                snd.on_mtu(mss)
+                self.schedule(self)
+            return
+        error = icmp_errno(icmp_type, code)
+        if not error:
+            return
+        if self.state in (State.SYN_SENT, State.SYN_RECEIVED):
+            self._end(error)
+        else:
+            self.soft_error = error

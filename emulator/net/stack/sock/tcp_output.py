@@ -1,0 +1,230 @@
+"""The variables of a TCP connection, the segments that it sends, and its end; see ``tcp.py``."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from podwire.emulator.net.stack.sock.settings import SocketSettings
+from podwire.emulator.net.stack.sock.tcp_receive import Receiver
+from podwire.emulator.net.stack.sock.tcp_send import Sender
+from podwire.emulator.net.stack.sock.tcp_state import SENDING, TRANSITIONS, Input, State
+from podwire.emulator.net.wire.tcp import ACK, RST, SYN, Options
+from podwire.emulator.net.wire.tcp_segment import NO_OPTIONS, SEQ_MASK, Segment
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.emulator.base.owner import Owner
+    from podwire.emulator.net.stack.sock.keepalive import Keepalive
+
+DEFAULT_MSS: Final = 536  # RFC 9293 section 3.7.1: when the peer names none
+CHALLENGE_INTERVAL_S: Final = 0.5  # net.ipv4.tcp_invalid_ratelimit
+
+
+class Endpoint(NamedTuple):
+    """An address and a port."""
+
+    ip: int
+    port: int
+
+
+# The default of ``TcpConnection.mib``, for connections outside a socket table.
+_UNREAD_MIB: Final[dict[str, int]] = defaultdict(int)
+
+
+def nothing() -> None:
+    """The default of ``TcpConnection.notify``."""
+
+
+def _nowhere(_: object) -> None:
+    """The default of ``TcpConnection.schedule``."""
+
+
+class TcpOutput:
+    """The base class of ``TcpConnection``."""
+
+    __slots__ = (
+        "_ack_now",
+        "_acks_owed",
+        "_challenge_at",
+        "_delack_at",
+        "_iss",
+        "_keepalive",
+        "_linger_at",
+        "_probes",
+        "_replies",
+        "_retries",
+        "_syn_due",
+        "_wants_probe",
+        "_window_scale",
+        "error",
+        "local",
+        "mib",
+        "mss",
+        "notify",
+        "opened_at",
+        "orphan",
+        "owner",
+        "queued_for_output",
+        "rcv",
+        "remote",
+        "schedule",
+        "settings",
+        "snd",
+        "soft_error",
+        "state",
+        "timer_at",
+        "wants_write_space",
+    )
+
+    def __init__(
+        self,
+        local: Endpoint,
+        remote: Endpoint,
+        *,
+        iss: int,
+        mss: int,
+        settings: SocketSettings | None = None,
+    ) -> None:
+        """``mss`` is what the path allows (its MTU less 40), ``iss`` our first number."""
+        self.settings = settings = settings or SocketSettings()
+        self._window_scale = settings.window_scale
+        self.local = local
+        self.remote = remote
+        self.mss = mss
+        self.state = State.CLOSED
+        self.error = 0
+        self.soft_error = 0
+        self.orphan = False
+        self.owner: Owner | None = None
+        self.mib = _UNREAD_MIB
+        self.wants_write_space = False
+        self.notify: Callable[[], None] = nothing
+        self.schedule: Callable[[Any], None] = _nowhere
+        self.queued_for_output = False  # the socket table's: already in its output queue
+        self.timer_at: float | None = None  # the socket table's: the time of our entry in its heap
+        self.opened_at = 0.0  # the socket table's, by its clock
+        self.snd = Sender(iss, min(mss, DEFAULT_MSS), settings.max_send_buffer)
+        self.rcv = Receiver(0, mss, settings.receive_buffer)
+        self._iss = iss
+        self._syn_due = False
+        self._ack_now = False
+        self._acks_owed = 0
+        self._delack_at: float | None = None
+        self._linger_at: float | None = None
+        self._challenge_at = -CHALLENGE_INTERVAL_S
+        self._retries = 0
+        self._probes = 0
+        self._wants_probe = False
+        self._replies: list[Segment] = []
+        self._keepalive: Keepalive | None = None
+
+    def _transition(self, event: Input) -> None:
+        self.state = TRANSITIONS[self.state, event]
+
+    def abort(self, error: int = 0) -> None:
+        """Abort, with a RST if the peer knows the connection (RFC 9293 section 3.10.5)."""
+        if self.state is State.CLOSED:
+            return
+        if self.state not in (State.SYN_SENT, State.TIME_WAIT):
+            self._reply(self.snd.nxt, RST | ACK)
+        self._end(error)
+        self.schedule(self)
+
+    # -- what goes out -------------------------------------------------------------------------
+
+    def segments_to_send(self, *, now: float) -> list[Segment]:
+        """Return what is due now; the caller sends it in this order."""
+        out, self._replies = self._replies, []
+        state = self.state
+        if self._syn_due:
+            self._syn_due = False
+            out.append(self._syn(now))
+        elif state in SENDING and (self.snd.una < self.snd.last):
+            ack, window, options = -1, 0, NO_OPTIONS
+            for seq, payload, flags, gso_size in self.snd.poll(now):
+                if ack < 0:
+                    window = self.rcv.window_field()
+                    ack = self.rcv.next & SEQ_MASK
+                    options = self._sack_options()
+                fields = (seq & SEQ_MASK, ack, ACK | flags, window, payload, options, gso_size)
+                out.append(tuple.__new__(Segment, fields))
+            if ack >= 0:
+                self._clear_ack()
+        if self._wants_probe:
+            self._wants_probe = False
+            out.append(self._ack_segment(self.snd.una - 1))  # old number: the peer must answer
+        if (self._ack_now or self._acks_owed) and state is not State.CLOSED:
+            out += [self._ack_segment(self.snd.nxt) for _ in range(self._acks_owed or 1)]
+        self._clear_ack()
+        return out
+
+    def _clear_ack(self) -> None:
+        self._ack_now = False
+        self._acks_owed = 0
+        if not self.rcv.unacked:
+            self._delack_at = None
+
+    def _syn(self, now: float) -> Segment:
+        snd = self.snd
+        if snd.nxt > self._iss:
+            self.mib["TcpExtTCPSynRetrans"] += 1
+        snd.nxt = self._iss + 1
+        if self._retries == 0:
+            snd.time_syn(now)
+        snd.rto_at = now + snd.rtt.rto()
+        if self.state is State.SYN_SENT:
+            options = Options(mss=self.mss, wscale=self._window_scale, sack_ok=True)
+            return Segment(self._iss & SEQ_MASK, 0, SYN, min(self.rcv.limit, 0xFFFF), b"", options)
+        wscale = self._window_scale if self.rcv.scale else None
+        options = Options(mss=self.mss, wscale=wscale, sack_ok=snd.sack_ok)
+        window = self.rcv.window_field(syn=True)
+        ack = self.rcv.next & SEQ_MASK
+        return Segment(self._iss & SEQ_MASK, ack, SYN | ACK, window, b"", options)
+
+    def _sack_options(self) -> Options:
+        if not self.snd.sack_ok or not self.rcv.has_gap:
+            return NO_OPTIONS
+        blocks = self.rcv.sack_blocks()
+        return Options(sack=tuple((left & SEQ_MASK, right & SEQ_MASK) for left, right in blocks))
+
+    def _ack_segment(self, seq: int) -> Segment:
+        window = self.rcv.window_field()
+        ack = self.rcv.next & SEQ_MASK
+        return Segment(seq & SEQ_MASK, ack, ACK, window, b"", self._sack_options())
+
+    def _owe_ack(self) -> None:
+        """Send an ACK for this segment alone: without SACK the peer counts duplicate ACKs."""
+        if self.snd.sack_ok:
+            self._ack_now = True
+        else:
+            self._acks_owed += 1
+
+    def _send_challenge_ack(self, now: float) -> None:
+        """Send a challenge ACK, at a limited rate (RFC 5961)."""
+        if now - self._challenge_at >= CHALLENGE_INTERVAL_S:
+            self._challenge_at = now
+            self._ack_now = True
+
+    def _reply(self, seq: int, flags: int) -> None:
+        self._send_reset(Segment(seq & SEQ_MASK, self.rcv.next & SEQ_MASK, flags, 0))
+
+    def _send_reset(self, segment: Segment) -> None:
+        self.mib["TcpOutRsts"] += 1
+        self._replies.append(segment)
+
+    def _end(self, error: int, *, transition: bool = True) -> None:
+        if self.state in (State.ESTABLISHED, State.CLOSE_WAIT):
+            self.mib["TcpEstabResets"] += 1
+        elif error and self.state in (State.SYN_SENT, State.SYN_RECEIVED):
+            self.mib["TcpAttemptFails"] += 1
+        if transition:
+            self._transition(Input.DELETE)
+        self.error = error
+        self.snd.rto_at = self.snd.probe_at = None
+        self._delack_at = self._linger_at = self._keepalive = None
+        self._syn_due = self._ack_now = self._wants_probe = False
+        self._acks_owed = 0
+        self.snd.buffer.clear()
+        self.notify()
