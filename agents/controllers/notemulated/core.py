@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from podwire.agents.controllers.shared.core.actions import Emit
 from podwire.emulator.kube.client.meta import object_reference, uid_of
+from podwire.emulator.userland.ingress.core.rules import ANNOTATIONS as NGINX_ANNOTATIONS
+from podwire.emulator.userland.ingress.core.rules import PREFIX as NGINX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -40,6 +42,32 @@ _PREFIXES: Final = {
     "Node": (*_CALICO, "flannel.alpha.coreos.com/"),
     "Service": (*_CALICO, "metallb.io/", "metallb.universe.tf/"),
 }
+# Prefixes of the annotations for cloud providers, service meshes and other controllers, and of
+# those that Kubernetes no longer reads.  A user's own controller may implement them.
+_ADDONS: Final = ("k8s.ovn.org/", "ovn.kubernetes.io/", "kube-router.io/", "kube-vip.io/")
+_MESHES: Final = ("linkerd.io/inject", "config.linkerd.io/")
+_OF_OTHERS: Final = {
+    "Pod": (
+        *(*_ADDONS, *_MESHES, "sidecar.istio.io/", "traffic.sidecar.istio.io/", "io.cilium."),
+        *("policy.cilium.io/", "pod.beta.kubernetes.io/hostname", "vpc.amazonaws.com/"),
+        *("pod.beta.kubernetes.io/subdomain", "security.alpha.kubernetes.io/sysctls"),
+        "security.alpha.kubernetes.io/unsafe-sysctls",
+    ),
+    "Namespace": (*_ADDONS, *_MESHES, "net.beta.kubernetes.io/"),
+    "Node": (*_ADDONS, "io.cilium.", "network.cilium.io/", "cilium.io/"),
+    "Service": (
+        *(*_ADDONS, "service.beta.kubernetes.io/", "service.alpha.kubernetes.io/", "io.cilium"),
+        *("service.cilium.io/", "lbipam.cilium.io/", "cloud.google.com/", "networking.gke.io/"),
+        *("external-dns.alpha.kubernetes.io/", "networking.istio.io/"),
+    ),
+    "Ingress": (
+        *(NGINX, "ingress.kubernetes.io/", "nginx.org/", "nginx.com/", "haproxy.org/"),
+        *("traefik.ingress.kubernetes.io/", "alb.ingress.kubernetes.io/", "networking.gke.io/"),
+        *("kubernetes.io/ingress.allow-http", "kubernetes.io/ingress.global-static-ip-name"),
+        *("kubernetes.io/tls-acme", "cert-manager.io/", "external-dns.alpha.kubernetes.io/"),
+    ),
+}
+_IMPLEMENTED: Final = frozenset(NGINX + name for name in NGINX_ANNOTATIONS)
 # The loadbalancer controller reads the first two.  The others report state and request nothing.
 _WITHOUT_WARNING: Final = frozenset(
     (
@@ -77,14 +105,16 @@ def findings(network: Features, kind: str, obj: Object) -> tuple[str, ...]:
         kind = "Pod"
     metadata = holder.get("metadata") if isinstance(holder, dict) else None
     annotations = metadata.get("annotations") if isinstance(metadata, dict) else None
-    if kind not in _PREFIXES or not isinstance(annotations, dict):
+    if kind not in _OF_OTHERS or not isinstance(annotations, dict):
         return ()
     return tuple(_of_annotations(network, kind, annotations))
 
 
 def _of_annotations(network: Features, kind: str, annotations: Mapping[str, Any]) -> Iterator[str]:
     for key, value in annotations.items():
-        if not key.startswith(_PREFIXES[kind]) or key in _WITHOUT_WARNING:
+        if key.startswith(_OF_OTHERS[kind]) and key not in _IMPLEMENTED:
+            yield f"the annotation {key} is not emulated: no built-in component reads it"
+        if not key.startswith(_PREFIXES.get(kind, ())) or key in _WITHOUT_WARNING:
             continue
         if problem := network.annotation_problem(kind, key, str(value)):
             yield f"the annotation {key} has no effect: {problem}"

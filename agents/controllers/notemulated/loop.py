@@ -7,15 +7,21 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.notemulated.core import REASON, warning
 from podwire.agents.controllers.shared.record import ControllerRecord
-from podwire.emulator.kube.client.resource import NAMESPACES, NETWORKPOLICIES, NODES, PODS, SERVICES
+from podwire.emulator.kube.client.resource import (
+    INGRESSES,
+    NAMESPACES,
+    NETWORKPOLICIES,
+    NODES,
+    PODS,
+    SERVICES,
+)
 
 if TYPE_CHECKING:
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.resource import Resource
 
-# Other controllers watch all of them already.
-RESOURCES: Final = (SERVICES, PODS, NETWORKPOLICIES, NAMESPACES, NODES)
+RESOURCES: Final = (SERVICES, PODS, NETWORKPOLICIES, NAMESPACES, NODES, INGRESSES)
 
 
 def start(context: ControllerContext) -> None:

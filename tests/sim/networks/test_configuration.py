@@ -30,6 +30,14 @@ kind: NetworkPolicy
 metadata: {name: deny}
 spec: {podSelector: {}}
 """
+INGRESS = """\
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata:
+  name: site
+  annotations: {nginx.ingress.kubernetes.io/affinity: cookie}
+spec: {defaultBackend: {service: {name: web, port: {number: 80}}}}
+"""
 AS_NUMBER = "projectcalico.org/ASNumber"
 
 
@@ -55,8 +63,9 @@ def test_flannel() -> None:
             assert data["VtepMAC"] in link.stdout
             assert shown["flannel.alpha.coreos.com/public-ip"] == "172.17.4.201"
             await cluster.apply(MANIFEST)
+            await cluster.apply(INGRESS)
             found = await warnings(cluster)
-            assert sorted(found) == ["deny", "slow", "web"]
+            assert sorted(found) == ["deny", "site", "slow", "web"]
             assert "egress-bandwidth" in found["slow"]
             assert "ipv4pools" in found["slow"]
 

@@ -21,3 +21,20 @@ def test_the_pod_template_of_a_workload_is_checked() -> None:
     for kind, obj in (("Deployment", job), ("CronJob", {"spec": {"jobTemplate": job}})):
         (text,) = findings(ControlPlaneNetwork(), kind, obj)
         assert "k8s.v1.cni.cncf.io/networks has no effect: it is not emulated" in text
+
+
+@pytest.mark.parametrize(
+    ("kind", "key", "warns"),
+    [
+        ("Ingress", "nginx.ingress.kubernetes.io/rewrite-target", False),
+        ("Ingress", "kubernetes.io/ingress.class", False),
+        ("Ingress", "nginx.ingress.kubernetes.io/whitelist-source-range", True),
+        ("Service", "service.kubernetes.io/topology-mode", False),
+        ("Service", "service.beta.kubernetes.io/load-balancer-source-ranges", True),
+        ("Pod", "sidecar.istio.io/inject", True),
+        ("Node", "kube-router.io/peer.ips", True),
+    ],
+)
+def test_annotations_of_other_controllers(kind: str, key: str, *, warns: bool) -> None:
+    found = findings(ControlPlaneNetwork(), kind, {"metadata": {"annotations": {key: "x"}}})
+    assert [key in text for text in found] == [True] * warns
