@@ -291,7 +291,10 @@ class PodWorker:
             self._event("Normal", "Limited", container.notice, spec)
         self._notices.started(spec.name, sandbox.ip, state.restart_count)
         program = Program(
-            " ".join(container.argv), self._now(), lambda signal: self.signal(spec.name, signal)
+            " ".join(container.argv),
+            self._now(),
+            lambda signal: self.signal(spec.name, signal),
+            container.usage,
         )
         container.pid = node.processes.add_program(program)
         self.containers[spec.name] = container

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from podwire.agents.kubelet.node_commands import container_commands
-from podwire.agents.node.boot import boot, prepare_disk, root_shell
+from podwire.agents.node.boot import boot, login_of, prepare_disk, root_shell
 from podwire.agents.node.commands import NodeCommands
 from podwire.agents.node.control.handlers import Handlers
 from podwire.agents.node.laptop import laptop_commands
@@ -44,7 +44,7 @@ class Node:
         self.uplink = Uplink(config, env, platform, self.kernel)
         self.services = Services(config, env, platform, self.kernel, self.uplink)
         commands = NodeCommands(self.shell, config.era.tools)
-        self._ssh = SshServer(commands, config.kubelet_token, env.log)
+        self._ssh = SshServer(commands, config.kubelet_token, env.log, login_of(config).user)
         handlers = Handlers(config, env, self.kernel, self.uplink, self.services, self.crash)
         self._control = handlers.server(commands)
 

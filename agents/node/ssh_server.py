@@ -34,7 +34,11 @@ def key_of(secret: str) -> str:
 class SshServer:
     """Listens in the emulated network."""
 
-    def __init__(self, commands: NodeCommands, secret: str, log: logging.Logger) -> None:
+    def __init__(
+        self, commands: NodeCommands, secret: str, log: logging.Logger, user: str = "root"
+    ) -> None:
+        """``user`` is the only account that accepts the key."""
+        self._user = user
         self._commands = commands
         self._key = key_of(secret)
         self._control = ControlServer({NodeMethod.EXEC: self._exec}, log)
@@ -65,7 +69,8 @@ class SshServer:
         writer.close()
 
     async def _exec(self, call: Call) -> AsyncGenerator[Any, None]:
-        if not hmac.compare_digest(call.param("key", str, ""), self._key):
+        is_known = call.param("user", str, "") in ("", self._user)
+        if not is_known or not hmac.compare_digest(call.param("key", str, ""), self._key):
             raise UsageError("Permission denied (publickey).")
         async with contextlib.aclosing(self._commands.exec(call)) as items:
             async for item in items:

@@ -51,7 +51,7 @@ USAGE: Final = "Usage: serf COMMAND [-rpc-addr=127.0.0.1:7373] [ARGS]\n\n" + "".
 
 async def _run(ctx: ShellContext, argv: list[str]) -> int:
     verb = argv[1] if len(argv) > 1 else ""
-    if verb in ("version", "-v", "-version", "--version"):
+    if verb in ("version", "-v", "-version", "--version") and not argv[2:]:
         ctx.out(VERSION)
         return 0
     if verb not in VERBS:
@@ -65,9 +65,6 @@ async def _run(ctx: ShellContext, argv: list[str]) -> int:
     except FlagError as error:
         ctx.err(f"{error}\nUsage: serf {verb} {VERBS[verb]}\n")
         return 1
-    if verb == "keygen":
-        ctx.out(f"{base64.b64encode(ctx.rng.randbytes(KEY_SIZE)).decode()}\n")
-        return 0
     if flags.values.get("format", "text") not in ("text", "json"):
         ctx.err(f'Encoding error: Invalid output format "{flags.text("format")}"\n')
         return 1
@@ -75,6 +72,10 @@ async def _run(ctx: ShellContext, argv: list[str]) -> int:
     if not low <= len(flags.arguments) <= high:
         ctx.err(f"Usage: serf {verb} {VERBS[verb]}\n")
         return 1
+    if verb in ("keygen", "version"):
+        key = base64.b64encode(ctx.rng.randbytes(KEY_SIZE)).decode()
+        ctx.out(f"{key}\n" if verb == "keygen" else VERSION)
+        return 0
     try:
         client = await RpcClient.connect(ctx.network, flags.text("rpc-addr"))
     except SerfRpcError as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import getopt
 import json
+import time
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.kubelet.docker.core import listing
@@ -16,6 +17,7 @@ from podwire.emulator.host.oci.core.references import familiar_repository, names
 from podwire.emulator.userland.shell.commands.processes.kill import signal_name
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.gotemplate import render
+from podwire.emulator.userland.shell.options import OptionError, not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -69,6 +71,16 @@ async def docker(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
     for option, value in found:
         option = option.lstrip("-")
         options.setdefault(names.get(option, option), []).append(value)
+    if missing := [each for each in _MISSING.get(name, ()) if each in options]:
+        raise not_emulated(f"{name} --{missing[0]}", 125)
+    if surplus := rest[_MAX_OPERANDS.get(name, len(rest)) :]:
+        raise OptionError(f"{name}: extra operand '{surplus[0]}'")
+    for option in ("last", "tail", "time"):
+        for value in options.get(option, ()):
+            if whole_number(value) is None and (option, value) != ("tail", "all"):
+                raise OptionError(f"invalid number '{value}' for --{option}", 125)
+    if options.get("type", ["container"])[-1] != "container":
+        raise not_emulated(f"inspect --type {options['type'][-1]}", 125)
     try:
         return await run(runtime, ctx, options, rest)
     except UsageError as error:
@@ -92,6 +104,8 @@ async def _ps(runtime: Runtime, ctx: ShellContext, options: Options, words: list
         records = [each for each in records if each.exit_code is None]
     for condition in options.get("filter", ()):
         key, _, value = condition.partition("=")
+        if key not in ("name", "id", "label", "status", "ancestor"):
+            raise UsageError(f"docker ps: the filter '{key}' is not emulated")
         records = [
             each
             for each in records
@@ -312,9 +326,11 @@ async def stop(found: Found, ctx: ShellContext, seconds: float = STOP_S) -> None
 
 async def _top(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:
     _need(words, 1, "top")
-    record = _require(runtime, words[0]).record
+    found = _require(runtime, words[0])
+    record, cpu_s = found.record, found.container.usage.cpu_s if found.container else 0
+    used = time.strftime("%H:%M:%S", time.gmtime(cpu_s))
     headings = ("UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD")
-    cells = ("root", str(record.pid), "1", "0", "-", "?", "00:00:00", " ".join(record.argv))
+    cells = ("root", str(record.pid), "1", "-", "-", "?", used, " ".join(record.argv))
     ctx.out(listing.align("\t".join(headings) + "\n" + "\t".join(cells) + "\n"))
     return 0
 
@@ -339,6 +355,16 @@ _VERBS: Final[dict[str, tuple[Verb, str]]] = {
     "top": (_top, ""),
     "version": (_version, "f:format="),
 }
+# The options among those that are rejected.  There are no intermediate images for ``images -a``.
+_MISSING: Final = {
+    "ps": ("size",),
+    "images": ("filter", "digests"),
+    "inspect": ("size",),
+    "logs": ("since", "details"),
+    "exec": ("detach", "user", "privileged"),
+    "version": ("format",),
+}
+_MAX_OPERANDS: Final = {"ps": 0, "images": 1, "logs": 1, "top": 1, "version": 0}
 # Commands that would create or change containers, bypassing the kubelet.
 _OF_USERS: Final = (
     "run", "create", "start", "restart", "rm", "rmi", "build", "pull", "push", "commit", "network",

@@ -14,10 +14,12 @@ from podwire.agents.kubelet.docker.core.listing import duration, size_text
 from podwire.agents.kubelet.docker.core.record import find, newest_first
 from podwire.agents.kubelet.logs import LogOptions
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.go_regexp import compile_regexp
 from podwire.emulator.kube.client.meta import format_time
 from podwire.emulator.userland.shell.commands.kubectl.core.tabwriter import Columns
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.gotemplate import render
+from podwire.emulator.userland.shell.options import OptionError, not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -32,6 +34,8 @@ if TYPE_CHECKING:
 VERSION: Final = "v1.34.0"
 SHORT_ID: Final = 13
 _POD: Final = "io.kubernetes.pod."
+_SOCKET: Final = "/run/containerd/containerd.sock"
+_MAX_OPERANDS: Final = {"ps": 0, "pods": 0, "images": 1, "logs": 1, "version": 0}
 _SANDBOX: Final = "POD"
 
 
@@ -39,6 +43,8 @@ async def crictl(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
     """Run a subcommand."""
     words = list(argv[1:])
     while words and words[0] in ("-r", "--runtime-endpoint", "-i", "--image-endpoint"):
+        if "".join(words[1:2]).removeprefix("unix://").removeprefix("/var") != _SOCKET:
+            raise not_emulated(f"an endpoint other than unix://{_SOCKET}")
         del words[:2]
     if words[:1] in (["-v"], ["--version"]):
         ctx.out(f"crictl version {VERSION}\n")
@@ -57,6 +63,12 @@ async def crictl(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
         return 1
     # The first letter of each long option, but for one.
     options = {"s" if key == "--namespace" else key.lstrip("-")[:1]: value for key, value in found}
+    if surplus := rest[_MAX_OPERANDS.get(name, len(rest)) :]:
+        raise OptionError(f"{name}: extra operand '{surplus[0]}'")
+    if options.get("o", "json") not in ("json", "go-template"):
+        raise not_emulated(f"--output {options['o']}")
+    if name == "logs" and options.get("t", "-1") != "-1" and whole_number(options["t"]) is None:
+        raise OptionError(f"invalid number '{options['t']}' for --tail")
     try:
         return await run(runtime, ctx, options, rest)
     except UsageError as error:
@@ -70,7 +82,7 @@ def _is_sandbox(record: DockerContainer) -> bool:
 
 def _one(runtime: Runtime, words: list[str], *, sandbox: bool) -> Found:
     """The container or pod with that beginning of an ID; raises UsageError."""
-    if not words:
+    if not words or not words[0]:
         raise UsageError("ID cannot be empty")
     known = [each for each in runtime.containers() if _is_sandbox(each.record) == sandbox]
     record = find((each.record for each in known), words[0])
@@ -97,8 +109,8 @@ def _chosen(runtime: Runtime, options: Options, *, sandbox: bool) -> list[Docker
     return [
         each
         for each in newest_first(found)
-        if name in each.labels.get(field, "")
-        and namespace in ("", each.labels.get(f"{_POD}namespace"))
+        if compile_regexp(name).matches(each.labels.get(field, ""))
+        and compile_regexp(namespace).matches(each.labels.get(f"{_POD}namespace", ""))
     ]
 
 
@@ -198,19 +210,22 @@ def _document(found: Found) -> dict[str, Any]:
 
 
 async def _inspect(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:
-    return _show(ctx, options, _document(_one(runtime, words, sandbox=False)))
+    for word in words or [""]:
+        _show(ctx, options, _document(_one(runtime, [word], sandbox=False)))
+    return 0
 
 
 async def _inspectp(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:
-    return _show(ctx, options, _document(_one(runtime, words, sandbox=True)))
+    for word in words or [""]:
+        _show(ctx, options, _document(_one(runtime, [word], sandbox=True)))
+    return 0
 
 
-def _show(ctx: ShellContext, options: Options, document: dict[str, Any]) -> int:
+def _show(ctx: ShellContext, options: Options, document: dict[str, Any]) -> None:
     if "t" in options:
         ctx.out(render(options["t"], document) + "\n")
     else:
         ctx.out(json.dumps(document, indent=2, ensure_ascii=False) + "\n")
-    return 0
 
 
 async def _logs(runtime: Runtime, ctx: ShellContext, options: Options, words: list[str]) -> int:

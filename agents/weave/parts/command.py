@@ -95,6 +95,12 @@ async def _run(ctx: ShellContext, words: list[str], api: _Client, dataplane: Dat
     if words[:1] == ["--local"]:
         words = words[1:]
     match words:
+        case ["ps" | "connect" | "forget" | "expose" | "rmpeer" as verb, *rest] if any(
+            word.startswith("-") and (verb, at, word) != ("connect", 0, "--replace")
+            for at, word in enumerate(rest)
+        ):
+            ctx.err(USAGE)
+            return 1
         case ["status"]:
             ctx.out(f"\n{await api.call('GET', '/status')}\n")
         case ["status", "targets" | "connections" | "peers" | "ipam" | "dns" as part]:

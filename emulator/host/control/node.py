@@ -41,12 +41,13 @@ class NodeClient(TypedClient):
         prompts: bool = False,
         edits: bool = False,
         key: str = "",
+        user: str = "",
     ) -> AsyncGenerator[ExecOutput, None]:
         """Run a command in the root namespace; closing the generator cancels it.
 
         ``style`` names the era whose output formats are used; the default is the cluster's.  With
         ``prompts`` and ``edits`` the caller handles shell prompts and editors.  Only the node's
-        sshd checks ``key``.
+        sshd checks ``key`` and ``user``.
         """
         return self._stream(
             NodeMethod.EXEC,
@@ -56,6 +57,7 @@ class NodeClient(TypedClient):
             prompts=prompts,
             edits=edits,
             key=key,
+            user=user or None,
         )
 
     # Captures and traces

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import errno
+import os
 from typing import TYPE_CHECKING
 
 from podwire.emulator.userland.shell.files import DEVICES, MAX_WHOLE_BYTES, file_error, normalize
@@ -164,9 +165,22 @@ class DiskFiles:
         """Give it to another user and group, as long as the node runs."""
         self._owners[normalize(path)] = owner
 
+    def is_mount(self, path: str) -> bool:
+        """Never."""
+        return False
+
     def on_tmpfs(self, path: str) -> bool:
         """Never."""
         return False
+
+    def set_mtime(self, path: str, mtime: float) -> None:
+        """Change the modification time; generated files and devices have none."""
+        if normalize(path) in self._generated or normalize(path) in DEVICES:
+            return
+        try:
+            os.utime(self._path(path), (mtime, mtime))
+        except OSError as error:
+            raise file_error(error.errno or errno.EIO, path) from None
 
     def mtime(self, path: str) -> float:
         """Unix seconds of the last change; 0 for what is generated."""

@@ -299,6 +299,7 @@ class MemoryFiles:
     # Called on the file system that a path belongs to, after each change.
 
     def _on_write(self, name: str, data: bytes, *, append: bool) -> None: ...
+    def _on_set_mtime(self, name: str, mtime: float) -> None: ...
     def _on_remove(self, name: str) -> None: ...
     def _on_make_dir(self, name: str) -> None: ...
     def _on_remove_dir(self, name: str) -> None: ...
@@ -378,9 +379,22 @@ class MemoryFiles:
             raise file_error(errno.EROFS, path)
         files.owners[name] = owner
 
+    def is_mount(self, path: str) -> bool:
+        """Whether a volume is mounted there."""
+        return normalize(path) in self._mounts
+
     def on_tmpfs(self, path: str) -> bool:
         """Whether it belongs to a volume in memory."""
         return self._find(path)[0].is_tmpfs
+
+    def set_mtime(self, path: str, mtime: float) -> None:
+        """Change the modification time of a regular file; others have none."""
+        files, name, read_only = self._find(path)
+        if read_only:
+            raise file_error(errno.EROFS, path)
+        if name in files._files:
+            files._files[name] = (files._files[name][0], mtime)
+            files._on_set_mtime(name, mtime)
 
     def mtime(self, path: str) -> float:
         """Unix seconds of the last change; now for generated files and directories."""

@@ -98,6 +98,9 @@ class HostFiles(MemoryFiles):
     def _on_write(self, name: str, data: bytes, *, append: bool) -> None:
         self._node.write(self.at(name), data, append=append)
 
+    def _on_set_mtime(self, name: str, mtime: float) -> None:
+        self._node.set_mtime(self.at(name), mtime)
+
     def _on_remove(self, name: str) -> None:
         self._node.remove(self.at(name))
 

@@ -83,6 +83,9 @@ class KeptFiles(MemoryFiles):
     def _on_write(self, name: str, data: bytes, *, append: bool) -> None:
         self._kept.write(self._base + name, data, append=append)
 
+    def _on_set_mtime(self, name: str, mtime: float) -> None:
+        self._kept.set_mtime(self._base + name, mtime)
+
     def _on_remove(self, name: str) -> None:
         self._kept.remove(self._base + name)
 

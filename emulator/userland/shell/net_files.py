@@ -160,6 +160,9 @@ class NetFiles:
     def mtime(self, path: str) -> float:
         return self._at(path).mtime(path)
 
+    def set_mtime(self, path: str, mtime: float) -> None:
+        self._at(path).set_mtime(path, mtime)
+
     def mode_of(self, path: str) -> int:
         return self._at(path).mode_of(path)
 
@@ -171,6 +174,9 @@ class NetFiles:
 
     def set_owner(self, path: str, owner: tuple[int, int]) -> None:
         self._at(path).set_owner(path, owner)
+
+    def is_mount(self, path: str) -> bool:
+        return self._at(path).is_mount(path)
 
     def on_tmpfs(self, path: str) -> bool:
         return self._at(path).on_tmpfs(path)

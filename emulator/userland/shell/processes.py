@@ -10,6 +10,8 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
+    from podwire.emulator.base.usage import Usage
+
 # The limit of processes in the background; Kubernetes' default for a pod is some thousand.
 MAX_PROCESSES: Final = 256
 
@@ -44,6 +46,7 @@ class Program(NamedTuple):
     command: str
     started_at: float
     send_signal: Callable[[str], None]
+    usage: Usage | None = None
 
 
 @dataclass(slots=True)
@@ -60,6 +63,8 @@ class Processes:
     programs: dict[int, Program] = field(default_factory=dict)
     # The number of the process whose signals ``handle_first`` handles.
     first_pid: int = 1
+    # The CPU time of process 1, which includes that of the container's other processes.
+    usage: Usage | None = None
 
     def next_pid(self) -> int:
         """The number of a new process."""

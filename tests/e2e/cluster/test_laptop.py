@@ -272,6 +272,8 @@ def test_the_laptop_logs_in_to_nodes_and_others_do_not(cluster: Podwire) -> None
     refused = cluster.node("node-1", "ssh", address, "hostname", check=False)
     assert (refused.code, refused.out) == (255, "")
     assert "Permission denied (publickey)." in refused.err
+    stranger = cluster.node("laptop", "ssh", "nobody@node-0", "hostname", check=False)
+    assert (stranger.code, stranger.out) == (255, "")
     unknown = cluster.node("laptop", "ssh", "nowhere", "hostname", check=False)
     assert "Could not resolve hostname nowhere" in unknown.err
 

@@ -18,6 +18,7 @@ from podwire.emulator.userland.shell.language.state import (
     ReturnError,
     ShellExitError,
 )
+from podwire.emulator.userland.shell.options import OptionError, Syntax
 from podwire.emulator.userland.shell.run import EXIT_NOT_FOUND, path_of
 
 if TYPE_CHECKING:
@@ -25,8 +26,16 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.shell.language.interpreter import Interpreter
     from podwire.emulator.userland.shell.language.state import Job
+    from podwire.emulator.userland.shell.options import Arguments
 
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
+_DECLARE: Final = Syntax("g r x", missing="A a F f I i l n p t u", least=1, in_order=True)
+# There are no links, so -L and -P are the same.
+_CD: Final = Syntax("L P", missing="e", in_order=True, most=1)
+_JOBS: Final = Syntax("p", missing="l n r s x", most=0)
+_UMASK: Final = Syntax(missing="p S", most=1)
+_UNSET: Final = Syntax("f v", missing="n", in_order=True)
+_WAIT: Final = Syntax("n", missing="f p", in_order=True)
 
 
 def _status(shell: Interpreter, words: Sequence[str]) -> int:
@@ -63,8 +72,10 @@ async def _nothing(shell: Interpreter, words: list[str]) -> int:
 
 async def _cd(shell: Interpreter, words: list[str]) -> int:
     ctx = shell.ctx
-    operands = [word for word in words[1:] if word not in ("-L", "-P", "--")]
-    name = operands[0] if operands else ctx.env.get("HOME", "/")
+    args = _parsed(shell, _CD, words)
+    if args is None:
+        return 2
+    name = args.operands[0] if args.operands else ctx.env.get("HOME", "/")
     if name == "-":
         name = ctx.env.get("OLDPWD", ctx.cwd)
         ctx.out(f"{name}\n")
@@ -108,25 +119,47 @@ async def _local(shell: Interpreter, words: list[str]) -> int:
     state, env = shell.state, shell.ctx.env
     if not state.scopes and words[0] == "local":
         raise UsageError("local: not in a function")
-    for word in words[1:]:
+    args = _parsed(shell, _DECLARE, words)
+    if args is None:
+        return 2
+    for word in args.operands:
         name, equals, value = word.partition("=")
-        if word.startswith("-"):
-            continue
         if not _NAME.fullmatch(name):
             raise UsageError(f"{words[0]}: {name}: bad variable name")
-        if state.scopes:
+        is_local = bool(state.scopes) and "g" not in args
+        if is_local:
             state.scopes[-1].setdefault(name, env.get(name))
         if equals:
             state.assign(env, name, value)
+        for letter, marked in (("r", state.readonly), ("x", state.exported)):
+            if letter in args and name not in marked:
+                marked.add(name)
+                if is_local:
+                    state.local_marks.append((len(state.scopes), letter, name))
     return 0
 
 
+def _parsed(shell: Interpreter, syntax: Syntax, words: list[str]) -> Arguments | None:
+    """Parse a builtin's words; None if they are rejected, which does not exit the shell."""
+    try:
+        return syntax.parse(words)
+    except OptionError as error:
+        shell.ctx.complain(str(error), words[0])
+        return None
+
+
+async def _without_effect(shell: Interpreter, words: list[str]) -> int:
+    """Warn about a setting, so that start-up scripts continue; a query fails."""
+    shell.ctx.complain("not emulated, and has no effect", words[0])
+    return int(all(word.startswith("-") for word in words[1:]))
+
+
 async def _unset(shell: Interpreter, words: list[str]) -> int:
-    is_function = False
-    for name in words[1:]:
-        if name in ("-f", "-v"):
-            is_function = name == "-f"
-        elif is_function:
+    args = _parsed(shell, _UNSET, words)
+    if args is None:
+        return 2
+    for name in args.operands:
+        if "f" in args:
             shell.state.functions.pop(name, None)
         elif name in shell.state.readonly:
             raise UsageError(f"unset: {name}: is read only")
@@ -265,8 +298,13 @@ def _job(shell: Interpreter, word: str) -> Job | None:
 
 async def _wait(shell: Interpreter, words: list[str]) -> int:
     jobs = shell.state.jobs
-    named = [_job(shell, word) for word in words[1:] if word != "-n"]
+    args = _parsed(shell, _WAIT, words)
+    if args is None:
+        return 2
+    named = [_job(shell, word) for word in args.operands]
     chosen = [job for job in named if job is not None] if named else list(jobs.values())
+    if "n" in args:
+        return await _wait_for_first(shell, chosen)
     waiting = [job.process.task for job in chosen if not job.process.task.done()]
     if waiting and (status := await until_interrupted(shell, asyncio.wait(waiting))):
         return status
@@ -277,7 +315,22 @@ async def _wait(shell: Interpreter, words: list[str]) -> int:
     return EXIT_NOT_FOUND if named[-1] is None else named[-1].process.status()
 
 
+async def _wait_for_first(shell: Interpreter, chosen: list[Job]) -> int:
+    """``wait -n``."""
+    if not chosen:
+        return EXIT_NOT_FOUND
+    tasks = [job.process.task for job in chosen]
+    first = asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    if status := await until_interrupted(shell, first):
+        return status
+    process = next(job.process for job in chosen if job.process.task.done())
+    shell.state.jobs.pop(process.pid, None)
+    return process.status()
+
+
 async def _jobs(shell: Interpreter, words: list[str]) -> int:
+    if _parsed(shell, _JOBS, words) is None:
+        return 2
     for job in list(shell.state.jobs.values()):
         state = "Running"
         if job.process.task.done():
@@ -328,8 +381,8 @@ async def _time(shell: Interpreter, words: list[str]) -> int:
     began = shell.ctx.clock.time()
     status = await shell.run(words[1:]) if len(words) > 1 else 0
     minutes, seconds = divmod(shell.ctx.clock.time() - began, 60)
-    zero = "0m0.000s"
-    shell.ctx.err(f"\nreal\t{minutes:.0f}m{seconds:.3f}s\nuser\t{zero}\nsys\t{zero}\n")
+    # The CPU time of a single command is not measured.
+    shell.ctx.err(f"\nreal\t{minutes:.0f}m{seconds:.3f}s\nuser\t-\nsys\t-\n")
     return status
 
 
@@ -343,8 +396,13 @@ async def _let(shell: Interpreter, words: list[str]) -> int:
 
 
 async def _umask(shell: Interpreter, words: list[str]) -> int:
-    if len(words) < 2:
+    args = _parsed(shell, _UMASK, words)
+    if args is None:
+        return 2
+    if not args.operands:
         shell.ctx.out("0022\n")
+    elif args.operands[0].lstrip("0") != "22":
+        return await _without_effect(shell, words)
     return 0
 
 
@@ -355,7 +413,7 @@ def _quoted(value: str) -> str:
 BUILTINS: Final[dict[str, Callable[[Interpreter, list[str]], Awaitable[int]]]] = {
     ".": _source,
     ":": _nothing,
-    "alias": _nothing,
+    "alias": _without_effect,
     "break": _break,
     "cd": _cd,
     "command": _command,
@@ -375,13 +433,13 @@ BUILTINS: Final[dict[str, Callable[[Interpreter, list[str]], Awaitable[int]]]] =
     "return": _return,
     "set": _set,
     "shift": _shift,
-    "shopt": _nothing,
+    "shopt": _without_effect,
     "source": _source,
     "time": _time,
     "trap": _trap,
     "type": _type,
     "typeset": _local,
-    "ulimit": _nothing,
+    "ulimit": _without_effect,
     "umask": _umask,
     "unset": _unset,
     "wait": _wait,

@@ -160,6 +160,9 @@ class Interpreter:
         except ReturnError as return_:
             return return_.status
         finally:
+            while state.local_marks and state.local_marks[-1][0] == len(state.scopes):
+                _, letter, name = state.local_marks.pop()
+                (state.readonly if letter == "r" else state.exported).discard(name)
             for name, value in state.scopes.pop().items():
                 if value is None:
                     self.ctx.env.pop(name, None)

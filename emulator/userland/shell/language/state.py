@@ -76,6 +76,8 @@ class State:
     traps: dict[str, str] = field(default_factory=dict)
     descriptors: dict[int, ByteSink | asyncio.StreamReader] = field(default_factory=dict)
     scopes: list[dict[str, str | None]] = field(default_factory=list)
+    # What ``local -r`` and ``-x`` have marked: the function's depth, the letter and the name.
+    local_marks: list[tuple[int, str, str]] = field(default_factory=list)
     jobs: dict[int, Job] = field(default_factory=dict)
     signals: list[str] = field(default_factory=list)
     background: str = ""
@@ -100,6 +102,7 @@ class State:
             traps={name: action for name, action in self.traps.items() if not action},
             descriptors=dict(self.descriptors),
             scopes=[dict(scope) for scope in self.scopes],
+            local_marks=list(self.local_marks),
             jobs={},
             signals=[],
         )
@@ -128,6 +131,8 @@ class State:
         for letter in letters:
             if letter not in OPTIONS.values() and letter != "pipefail":
                 raise UsageError(f"set: illegal option -{letter}")
+            if on and letter == "v":
+                raise UsageError("set: -v is not emulated")
             if on:
                 self.options.add(letter)
             else:

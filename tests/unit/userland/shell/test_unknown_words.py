@@ -4,22 +4,66 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
+import re
 import shlex
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
+from podwire.agents.bird.ctl.client import client_command
+from podwire.agents.calico.parts.node_calicoctl import calicoctl_command
+from podwire.agents.calico.parts.system_pod import calico_node_command
+from podwire.agents.gossip.parts.command import SERF
+from podwire.agents.kubelet.node_commands import container_commands
 from podwire.agents.node.units.commands import unit_commands
 from podwire.agents.node.units.unit import Unit
+from podwire.agents.weave.parts.command import weave_command
+from podwire.emulator.base.clock import real_clock
+from podwire.emulator.base.eras import ERAS
 from podwire.emulator.net.sim.loop import SimLoop
+from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.commands.dns.old_nslookup import NSLOOKUP
+from podwire.emulator.userland.shell.commands.kubectl.verbs.table import VERBS, WITHOUT_OPERANDS
 from podwire.emulator.userland.shell.commands.table import COMMANDS, Commands
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.run import run_command
 from tests.support.net.kernel_timers import KernelTimers
+from tests.support.networks.calico_memory import MemoryDatastore
+from tests.support.programs.image_pods import ImagePods, in_virtual_time
 from tests.support.programs.shells import memory, place
+
+if TYPE_CHECKING:
+    from podwire.emulator.userland.workloads.image import Image
 
 UNKNOWN_OPTIONS = ("--no-such-option", "-%")
 SURPLUS = "no-such-word"
-UNIT_COMMANDS = unit_commands({"kubelet": Unit("kubelet", float)}, None)
+REGISTRY = default_registry()
+IMAGES = [
+    REGISTRY.resolve(f"{image.names[0]}:{(*image.tags, 'latest')[0]}").image
+    for image in REGISTRY.builtin()
+]
+# The commands that are not in the table: those of nodes, pod networks and single images.
+OTHER_COMMANDS = {
+    **unit_commands({"kubelet": Unit("kubelet", float)}, None),
+    **{
+        name: command
+        for era in ERAS.values()
+        for name, command in container_commands(None, era.kubelet).items()
+    },
+    **{name: command for image in IMAGES for name, command in image.commands.items()},
+    "birdc": client_command(Path("unused")),
+    "calicoctl": calicoctl_command(
+        MemoryDatastore(), real_clock(), random.Random(1), Path("unused")
+    ),
+    "calico-node": calico_node_command(cast("Any", None), cast("Any", None), bool),
+    "serf": SERF,
+    "weave": weave_command(cast("Any", None)),
+    "old-nslookup": NSLOOKUP,
+}
+# Scripts that pass all words to another command.
+WRAPPERS = {"entrypoint.sh", "docker-entrypoint.sh"}
 # Commands for which every word is data.
 ANY_WORD = {"echo", "false", "printf", "true", "yes"}
 # Valid arguments of each command, by default none.  Quotes keep an option and its value together.
@@ -51,15 +95,24 @@ LINES = {
     "tc": "qdisc add dev lo root netem delay 1ms", "ethtool": "-k lo", "iperf3": "'-c 127.0.0.1'",
     "nstat": "-z 'Tcp*'",
     "systemctl": "status kubelet", "journalctl": "'-u kubelet' '-n 5'",
+    "agnhost": "connect 127.0.0.1:80", "agnhost-2": "dns-suffix", "redis-cli": "'-p 1' | ping",
+    "birdc": "'-s none' | show status", "calicoctl": "ipam show", "serf": "members",
+    "weave": "status peers", "docker": "ps -a", "crictl": "ps -a", "nsenter": "'-t 1' -n | true",
+    "old-nslookup": "web 127.0.0.1",
     "ipset": "list", "nft": "list ruleset",
 }  # fmt: skip
 # Commands that take any number of names that need not exist.
 ANY_OPERAND = {
     "curl", "dig", "dirname", "getent", "killall", "mkdir", "pidof", "printenv", "readlink",
     "realpath", "tee", "touch", "watch", "wget", "which", "vi", "vim", "nano", "ssh",
+    "birdc", "redis-cli",
 }  # fmt: skip
-# Commands that still skip words.  This list may only shrink.
-SKIPS_WORDS: set[str] = set()
+# Further subcommands and forms.
+MORE_LINES = [
+    *(f"kubectl {verb}" for verb in WITHOUT_OPERANDS), "kubectl config view",
+    "docker version", "crictl pods", "crictl version", "serf version", "serf keygen",
+    "weave version", "dd 'if=a' of=c", "find . -depth",
+]  # fmt: skip
 
 
 async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:
@@ -67,7 +120,7 @@ async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:
     ctx = place(memory(a="x\n", b="x\n"), b"")
     KernelTimers(ctx.kernel)
     ctx.ns.link_set("lo", up=True)
-    ctx.commands, ctx.cwd = Commands(lambda command: True, UNIT_COMMANDS), "/src"
+    ctx.commands, ctx.cwd = Commands(lambda command: True, OTHER_COMMANDS), "/src"
     ctx.stdout = ctx.stderr = output = Buffer()
     try:
         async with asyncio.timeout(60):
@@ -77,9 +130,9 @@ async def outcome(name: str, words: list[str]) -> tuple[int | None, str]:
     return status, output.text
 
 
-async def skipped_words(name: str) -> list[str]:
+async def skipped_words(name: str, arguments: str) -> list[str]:
     """Return the command lines whose additional word was not reported."""
-    own, _, rest = LINES.get(name, "").partition("|")
+    own, _, rest = arguments.partition("|")
     words = shlex.split(own)
     usual = await outcome(name, [*words, rest])
     skipped = []
@@ -93,10 +146,67 @@ async def skipped_words(name: str) -> list[str]:
     return skipped
 
 
-@pytest.mark.parametrize("name", sorted({*COMMANDS, *UNIT_COMMANDS} - ANY_WORD))
+@pytest.mark.parametrize("name", sorted({*COMMANDS, *OTHER_COMMANDS} - ANY_WORD - WRAPPERS))
 def test_unknown_words_are_rejected(name: str) -> None:
     with contextlib.closing(SimLoop()) as loop:
-        skipped = loop.run_until_complete(skipped_words(name))
-    if skipped and name in SKIPS_WORDS:
-        pytest.xfail(f"accepted: {skipped}")
+        skipped = loop.run_until_complete(skipped_words(name, LINES.get(name, "")))
     assert skipped == []
+
+
+@pytest.mark.parametrize("line", MORE_LINES)
+def test_subcommands_reject_unknown_words(line: str) -> None:
+    with contextlib.closing(SimLoop()) as loop:
+        assert loop.run_until_complete(skipped_words(*line.split(" ", 1))) == []
+
+
+@pytest.mark.parametrize("verb", VERBS)
+async def test_every_kubectl_verb_rejects_unknown_options(verb: str) -> None:
+    for option in UNKNOWN_OPTIONS:
+        status, output = await outcome("kubectl", [verb, option])
+        assert (status, output.split()[:2]) == (1, ["error:", "unknown"])
+
+
+def test_every_module_that_defines_a_command_is_covered() -> None:
+    root = Path(__file__).parents[4]
+    defining = {
+        ".".join(("podwire", *path.relative_to(root).with_suffix("").parts))
+        for package in ("agents", "emulator")
+        for path in (root / package).rglob("*.py")
+        if "shell.context import" in (text := path.read_text()) and re.search(r"\bCommand\(", text)
+    }
+    covered = {
+        *(f"podwire.emulator.userland.shell.commands.{module}" for module in COMMANDS.values()),
+        *(getattr(each.run, "func", each.run).__module__ for each in OTHER_COMMANDS.values()),
+        *(each.run.__module__ for image in IMAGES for each in image.commands.values()),
+        "podwire.emulator.userland.shell.commands.table",  # an example in its docstring
+        # It makes commands of the programs of images, which the next test covers.
+        "podwire.agents.kubelet.container",
+    }
+    assert defining - covered == set()
+
+
+@pytest.mark.parametrize(
+    "image", [each for each in IMAGES if each.programs], ids=lambda each: each.names[0]
+)
+def test_programs_of_images_report_unknown_words(image: Image) -> None:
+    """A program fails, or names the word in a warning if real manifests must still run."""
+    reference = f"{image.names[0]}:{(*image.tags, 'latest')[0]}"
+    default = (
+        " ".join((*image.entrypoint, *image.cmd)).replace("daemon off;", "daemon\toff;").split(" ")
+    )
+
+    async def scenario(pods: ImagePods) -> None:
+        for name in image.programs.keys() - WRAPPERS:
+            names = [word.rpartition("/")[2] for word in default]
+            words = default[names.index(name) :] if name in names else [name]
+            # Not between an option and its value.
+            for at in {1, len(words)}:
+                for word in (UNKNOWN_OPTIONS[0], SURPLUS):
+                    pod = pods.run(reference, *words[:at], word, *words[at:])
+                    await asyncio.sleep(0.01)  # virtual time
+                    has_failed = pod._task.done() and pod._task.result() != 0
+                    assert word in pod.log or (has_failed and pod.log), (name, word, pod.log)
+                    pod._task.cancel()
+                    await asyncio.wait([pod._task])
+
+    in_virtual_time(scenario)

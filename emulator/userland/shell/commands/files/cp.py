@@ -94,6 +94,8 @@ async def _copy(ctx: ShellContext, source: str, target: str, flags: set[str]) ->
         files.write(target, b"")
         async for data in file_parts(ctx, source):
             files.write(target, data, append=True)
+    if "p" in flags:
+        files.set_mtime(target, files.mtime(source))
     if "p" in flags and files.mode_of(target) != files.mode_of(source):
         files.set_mode(target, files.mode_of(source))
     if "p" in flags and not ctx.uid and files.owner_of(target) != files.owner_of(source):

@@ -30,7 +30,9 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
     """Copy blocks of a file or of standard input; prints to standard error how much it was."""
     words, sizes = dict(_WORDS), dict(_SIZES)
     for word in argv[1:]:
-        name, _, value = word.partition("=")
+        name, equals, value = word.partition("=")
+        if not equals:
+            raise UsageError(f"unrecognized operand '{word}'")
         if name in sizes:
             number = parse_size(value)
             if number is None or (name == "bs" and not number):
@@ -43,6 +45,7 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
         else:
             raise UsageError(f"unrecognized operand '{word}'")
     began_at, size = ctx.clock.monotonic(), 0
+    shown_s = 0
     source, target = words["if"], words["of"]
     try:
         name = source
@@ -57,6 +60,10 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
                 ctx.stdout.write(data)
                 await ctx.stdout.drain()
             size += len(data)
+            took_s = ctx.clock.monotonic() - began_at
+            if words["status"] == "progress" and int(took_s) > shown_s:
+                shown_s = int(took_s)
+                ctx.err(f"\r{_transferred(size, took_s, str(shown_s))}")
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -66,6 +73,8 @@ async def dd(ctx: ShellContext, argv: list[str]) -> int:
             return 1
         _report(ctx, size, sizes["bs"], ctx.clock.monotonic() - began_at)
         return 1
+    if shown_s:
+        ctx.err("\n")
     if words["status"] != "none":
         _report(ctx, size, sizes["bs"], ctx.clock.monotonic() - began_at)
     return 0
@@ -112,10 +121,16 @@ def _report(ctx: ShellContext, size: int, block: int, took_s: float) -> None:
         amount, rate = _scaled(size, 1024, _BUSYBOX), _scaled(speed, 1024, _BUSYBOX)
         ctx.err(f"{size} bytes ({amount}) copied, {took_s:.6f} seconds, {rate}/s\n")
         return
+    ctx.err(f"{_transferred(size, took_s, f'{took_s:.6g}')}\n")
+
+
+def _transferred(size: int, took_s: float, took: str) -> str:
+    """GNU dd's line with the amount, time and rate."""
+    speed = size / took_s if took_s else 0.0
     shown = [_scaled(size, 1000, _DECIMAL)] if size >= 1000 else []
     shown += [_scaled(size, 1024, _BINARY)] if size >= 1024 else []
     amount = f" ({', '.join(shown)})" if shown else ""
-    ctx.err(f"{size} bytes{amount} copied, {took_s:.6g} s, {_scaled(speed, 1000, _DECIMAL)}/s\n")
+    return f"{size} bytes{amount} copied, {took} s, {_scaled(speed, 1000, _DECIMAL)}/s"
 
 
 def _scaled(size: float, base: int, units: tuple[str, ...]) -> str:

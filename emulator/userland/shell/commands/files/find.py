@@ -14,7 +14,9 @@ from podwire.emulator.userland.shell.context import (
     os_error_text,
     whole_number,
 )
+from podwire.emulator.userland.shell.files import normalize
 from podwire.emulator.userland.shell.language.patterns import matches
+from podwire.emulator.userland.shell.options import not_emulated
 from podwire.emulator.userland.shell.run import run_command
 
 if TYPE_CHECKING:
@@ -25,6 +27,7 @@ _WITH_VALUE: Final = (
     "-maxdepth", "-mindepth", "-user", "-perm", "-regex",
 )  # fmt: skip
 _ACTIONS: Final = ("-print", "-print0", "-delete", "-exec", "-ok", "-quit", "-prune")
+_VIRTUAL: Final = ("/dev", "/proc", "/sys")
 _SIZE = re.compile(r"([-+]?)(\d{1,15})([cwbkMG]?)")
 _UNITS: Final = {"c": 1, "w": 2, "b": 512, "": 512, "k": 1024, "M": 1024**2, "G": 1024**3}
 
@@ -98,7 +101,9 @@ class _Finder:
                     self.least = number
                 return _Test("-true")
             return _Test(name, (value,))
-        if name in ("-exec", "-ok"):
+        if name == "-ok":
+            raise not_emulated(name)
+        if name == "-exec":
             self._has_action = True
             end = next((at for at, word in enumerate(self._words) if word in (";", "+")), None)
             if end is None:
@@ -131,7 +136,11 @@ class _Finder:
         files = self._ctx.files
         if not is_deep:
             yield path, depth
-        if depth < self.most and not self._pruned and files.is_dir(self._ctx.path(path)):
+        place = normalize(self._ctx.path(path))
+        is_pruned = self._pruned or (
+            depth and _has(self._test, "-xdev") and (place in _VIRTUAL or files.is_mount(place))
+        )
+        if depth < self.most and not is_pruned and files.is_dir(place):
             for name in files.listdir(self._ctx.path(path)):
                 yield from self._walk(posixpath.join(path, name), depth + 1, is_deep=is_deep)
         if is_deep:

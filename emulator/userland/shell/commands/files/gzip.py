@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 # zlib's number for gzip's format, and how such data begins.
 FORMAT: Final = 31
 MAGIC: Final = b"\x1f\x8b"
-# Existing files are always replaced (-f), and no name is stored (-n).
+# No name is stored (-n), and there are no warnings (-q).
 _SYNTAX: Final = Syntax(
     "c|stdout d|decompress f|force k|keep n|no-name q|quiet 1|fast 2 3 4 5 6 7 8 9|best",
     missing="h L l N r S t V v license list name recursive rsyncable suffix synchronous test "
@@ -57,6 +57,10 @@ async def gzip(ctx: ShellContext, argv: list[str]) -> int:
     status = 0
     for name in names or ["-"]:
         try:
+            target = name.removesuffix(".gz") if unpacks else f"{name}.gz"
+            replaces = not shows and name not in ("-", target) and "f" not in letters
+            if replaces and ctx.files.exists(ctx.path(target)):
+                raise UsageError(f"{target} already exists; not overwritten")
             await _one(ctx, name, unpacks=unpacks, shows=shows, keeps="k" in letters, level=level)
         except BrokenPipeError:
             raise

@@ -19,17 +19,23 @@ from podwire.emulator.userland.shell.context import (
     whole_number,
 )
 from podwire.emulator.userland.shell.input import PART_BYTES, file_parts
+from podwire.emulator.userland.shell.options import not_emulated
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator, Sequence
 
 _FLAGS = "cxtfCvmpozOa"
+# What the long options of ``kubectl cp`` are called in the set of flags.
+_LONG = {"--no-same-owner": "o", "--no-same-permissions": "umask"}
+_UMASK = 0o022
+# The end of the year 9999, which is the latest time that can be shown.
+_MAX_MTIME = 253_402_300_799
 _STRIP = "--strip-components="
 FAILED = "tar: Exiting with failure status due to previous errors\n"
 
 
 async def tar(ctx: ShellContext, argv: list[str]) -> int:
-    """Create, extract or list an archive; -m, -p and -o are accepted and have no effect."""
+    """Create, extract or list an archive."""
     flags, values, names = _options(argv)
     verbs = [verb for verb in "cxt" if verb in flags]
     if len(verbs) != 1:
@@ -37,6 +43,8 @@ async def tar(ctx: ShellContext, argv: list[str]) -> int:
     base = ctx.path(values.get("C", "."))
     archive = values.get("f", "-")
     if verbs[0] == "c":
+        if "o" in flags:
+            raise not_emulated("-o with -c (the V7 format)")
         if not names:
             raise UsageError("cowardly refusing to create an empty archive")
         is_packed = "z" in flags or ("a" in flags and archive.endswith(("gz", ".taz")))
@@ -76,6 +84,11 @@ def _options(argv: list[str]) -> tuple[set[str], dict[str, str], list[str]]:
         if word.startswith(_STRIP):
             values[_STRIP] = word.removeprefix(_STRIP)
             continue
+        if word in _LONG:
+            flags.add(_LONG[word])
+            continue
+        if word.startswith("--"):
+            raise not_emulated(word)
         for letter in word[1:]:
             if letter not in _FLAGS:
                 raise UsageError(f"invalid option -- '{letter}'")
@@ -83,6 +96,8 @@ def _options(argv: list[str]) -> tuple[set[str], dict[str, str], list[str]]:
             if letter in "fC":
                 if not words:
                     raise UsageError(f"option requires an argument -- '{letter}'")
+                if letter in values:
+                    raise not_emulated(f"more than one -{letter}")
                 values[letter] = words.pop(0)
     return flags, values, names
 
@@ -178,11 +193,13 @@ async def _add(ctx: ShellContext, output: _Output, path: str, member: str) -> No
     """Write a file or directory with its header."""
     info = tarfile.TarInfo(member)
     info.mtime = int(ctx.files.mtime(path))
-    info.uname = info.gname = "root"
+    info.mode = ctx.files.mode_of(path)
+    info.uid, info.gid = ctx.files.owner_of(path)
+    info.uname, info.gname = ("" if each else "root" for each in (info.uid, info.gid))
     if ctx.files.is_dir(path):
-        info.type, info.mode = tarfile.DIRTYPE, 0o755
+        info.type = tarfile.DIRTYPE
     else:
-        info.size, info.mode = ctx.files.size(path), 0o644
+        info.size = ctx.files.size(path)
     await output.write(info.tobuf(tarfile.GNU_FORMAT, "utf-8", "surrogateescape"))
     left = info.size
     if left:
@@ -218,10 +235,14 @@ async def _read(
 ) -> int:
     wanted, status = [name.strip("/") for name in names], 0
     reported: dict[str, None] = {}
+    absent = dict.fromkeys(wanted)
     async for info in reader.members():
         name = info.name.strip("/")
-        if wanted and not any(name == each or name.startswith(f"{each}/") for each in wanted):
+        matching = [each for each in wanted if f"{name}/".startswith(f"{each}/")]
+        if wanted and not matching:
             continue
+        for each in matching:
+            absent.pop(each, None)
         if not extract:
             line = f"{info.name}{'/' if info.isdir() else ''}\n"
             ctx.out(_described(ctx, info) + line if "v" in flags else line)
@@ -243,18 +264,35 @@ async def _read(
         if "v" in flags:
             ctx.out(f"{info.name}{'/' if info.isdir() else ''}\n")
         path = posixpath.normpath(posixpath.join(base, name))
+        if not (info.isfile() or info.isdir()):
+            ctx.err(f"tar: {name}: skipped: links and special files are not emulated\n")
+            continue
         try:
             _make_dirs(ctx, path if info.isdir() else posixpath.dirname(path))
             if info.isfile():
                 ctx.files.write(path, b"")
                 async for data in reader.content():
                     ctx.files.write(path, data, append=True)
+            _restore(ctx, path, info, flags)
         except OSError as error:
             ctx.err(f"tar: {name}: Cannot open: {os_error_text(error)}\n")
             status = 2
+    for name in absent:
+        ctx.err(f"tar: {name}: Not found in archive\n")
+        status = 2
     if status:
         ctx.err(FAILED)
     return status
+
+
+def _restore(ctx: ShellContext, path: str, info: tarfile.TarInfo, flags: set[str]) -> None:
+    """Give an extracted file its time, mode and owner; only root gets all three by default."""
+    if "m" not in flags and info.isfile():
+        ctx.files.set_mtime(path, min(max(info.mtime, 0), _MAX_MTIME))
+    is_exact = "p" in flags or not (ctx.uid or "umask" in flags)
+    ctx.files.set_mode(path, info.mode & 0o7777 & ~(0 if is_exact else _UMASK))
+    if not ctx.uid and "o" not in flags:
+        ctx.files.set_owner(path, (info.uid, info.gid))
 
 
 def _described(ctx: ShellContext, info: tarfile.TarInfo) -> str:

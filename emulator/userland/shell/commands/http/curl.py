@@ -31,6 +31,7 @@ from podwire.emulator.userland.shell.commands.http.curl_write_out import (
     render_write_out,
     unsupported_variable,
 )
+from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.context import (
     Command,
     ShellContext,
@@ -232,6 +233,9 @@ async def _one(ctx: ShellContext, options: Options, transfer: Transfer, text: st
         raise not_emulated(f'the protocol "{url.scheme}"')
     if url.scheme not in ("http", "https"):
         raise CurlError(1, f'Protocol "{url.scheme}" not supported or disabled in libcurl')
+    variables = "https_proxy HTTPS_PROXY" if url.scheme == "https" else "http_proxy"
+    exceptions = options.noproxy or ctx.env.get("no_proxy") or ctx.env.get("NO_PROXY", "")
+    reject_proxy(ctx.env, f"{variables} all_proxy ALL_PROXY", url.host, exceptions)
     # --connect-timeout includes the lookup.
     limit_s = options.connect_timeout
     deadline = asyncio.get_running_loop().time() + limit_s if limit_s else None

@@ -15,7 +15,7 @@ from podwire.emulator.userland.shell.options import (
     UnknownOptionError,
 )
 
-# -N, -q, --http1.1, --noproxy and --no-progress-meter select what this curl always does.
+# -N, -q, --http1.1 and --no-progress-meter select what this curl always does.
 _SYNTAX: Final = Syntax(
     "output|o= write-out|w= max-time|m= connect-timeout= header|H= request|X= data|d= data-raw= "
     "data-binary= data-ascii= data-urlencode= json= form|F= upload-file|T= user|u= cookie|b= "
@@ -63,6 +63,7 @@ class Options:
     method: str = ""
     agent: str = ""
     referer: str = ""
+    noproxy: str = ""
     interface: str = ""
     cacert: str = ""
     upload: str = ""
@@ -97,6 +98,7 @@ def parse_options(argv: list[str]) -> Options:
         form=args.values("form"),
         resolve=args.values("resolve"),
         flags=args.flags,
+        noproxy=args.value("noproxy", ""),
     )
     for name, value in args.options:
         if name in _FIELDS:

@@ -6,6 +6,7 @@ import asyncio
 import posixpath
 from typing import TYPE_CHECKING
 
+from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     MAX_REDIRECTS,
     FailureError,
@@ -30,6 +31,8 @@ async def busybox_wget(ctx: ShellContext, options: Options, text: str) -> int:
     log = (lambda line: None) if options.quiet else ctx.err
     try:
         url = parse_url(text)
+        if options.uses_proxy:
+            reject_proxy(ctx.env, "http_proxy", url.host, "")
         for _ in range(MAX_REDIRECTS):
             try:
                 address = await resolve(ctx, url.host, ipv4_only=options.ipv4_only)

@@ -7,6 +7,7 @@ import datetime
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin
 
+from podwire.emulator.userland.shell.commands.http.proxy import reject_proxy
 from podwire.emulator.userland.shell.commands.http.wget_transfer import (
     GNU_TIMEOUT_S,
     MAX_REDIRECTS,
@@ -65,6 +66,7 @@ async def _gnu_once(
 ) -> None:
     for _ in range(MAX_REDIRECTS):
         url = parse_url(shown)
+        reject_proxy(ctx.env, "http_proxy", url.host, ctx.env.get("no_proxy", ""))
         address = await _address(ctx, options, url, log)
         place = f"{url.host}:{url.port}"
         if address != url.host:

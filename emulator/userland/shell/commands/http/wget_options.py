@@ -40,6 +40,7 @@ class Options:
     server_response: bool = False
     spider: bool = False
     ipv4_only: bool = False
+    uses_proxy: bool = True
     timeout_s: float = 0.0
     connect_timeout_s: float = 0.0
     wait_s: float = 0.0
@@ -54,6 +55,7 @@ def parse_options(argv: list[str]) -> Options:
     if args.value("Y", "off") != "off":
         raise not_emulated("a proxy", 2)
     return Options(
+        uses_proxy="Y" not in args,
         urls=args.operands,
         headers=args.values("header"),
         output=args.value("O", ""),

@@ -72,8 +72,13 @@ async def run_kubectl(
         options = " ".join(f"[--{option}]" for option in {**verb.options, **table.COMMON})
         ctx.out(f"Usage:\n  {verb.usage}\n\nOptions:\n  {options}\n")
         return 0
+    if name[0] not in table.WITH_COMMAND:
+        args = args._replace(words=[*args.words, *(args.rest or ())], rest=None)
+    if args.words and name[0] in table.WITHOUT_OPERANDS:
+        ctx.err(f"error: 'kubectl {name[0]} {args.words[0]}' is not emulated\n{limits}")
+        return 1
     for option in WITHOUT_EFFECT:
-        if host is not None and option in args.options:
+        if option in args.options:
             ctx.err(f"Warning: --{option} is not emulated by Podwire's built-in kubectl\n")
     release = RELEASES[ctx.tools.kubectl]
     for option in unused_flags(name[0], args, is_current=release.is_current):

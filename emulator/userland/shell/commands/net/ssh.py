@@ -30,7 +30,7 @@ EXIT_FAILED: Final = 255
 BANNER: Final = b"SSH-2.0-OpenSSH_7.4\r\n"
 # The key that opens other machines, in the user's home.
 KEY_FILE: Final = ".ssh/id_rsa"
-# There are no host keys, warnings, passwords or X11, and every user gets the same session.
+# There are no host keys, warnings, passwords or X11; a session has a prompt if the caller has one.
 _SYNTAX: Final = Syntax(
     "p= l= i= o= 4 q T t x",
     missing="6 A a B b C c D E e F f G g J K L M m N n O R S s V v W X Y",
@@ -50,15 +50,16 @@ async def ssh(ctx: ShellContext, argv: list[str]) -> int:
         name, _, value = setting.replace("=", " ").partition(" ")
         if name.lower() == "connecttimeout" and whole_number(value) is not None:
             connect_s = int(value) or None
-        elif name.lower() not in _SETTINGS:
+        elif name.lower() not in _SETTINGS or (name.lower(), value) == (_SETTINGS[0], "yes"):
             raise not_emulated(f"-o {setting}", EXIT_FAILED)
     if not all(name.endswith(KEY_FILE) for name in args.values("i")):
         raise not_emulated(f"a key other than ~/{KEY_FILE}", EXIT_FAILED)
     if not words:
         ctx.err(USAGE)
         return EXIT_FAILED
-    host = words[0].rpartition("@")[2]
-    return await log_in(ctx, host, words[1:], port=port, connect_s=connect_s)
+    user, _, host = words[0].rpartition("@")
+    user = args.value("l", user)
+    return await log_in(ctx, host, words[1:], port=port, connect_s=connect_s, user=user)
 
 
 async def log_in(
@@ -69,12 +70,13 @@ async def log_in(
     port: int = PORT,
     name: str = "",
     connect_s: float | None = None,
+    user: str = "",
 ) -> int:
     """Run a command, or without one a shell, on a machine; ``name`` is that of its prompt."""
     session = _Session(ctx, host, port, connect_s)
     try:
         async with NodeClient(f"{host}:{port}", session) as client:
-            status = await session.run(client, command)
+            status = await session.run(client, command, user)
     except socket.gaierror:
         ctx.err(f"ssh: Could not resolve hostname {host}: Name or service not known\n")
         return EXIT_FAILED
@@ -118,7 +120,7 @@ class _Session:
             raise PodwireError("Connection closed by remote host")
         return reader, writer
 
-    async def run(self, client: NodeClient, command: list[str]) -> int:
+    async def run(self, client: NodeClient, command: list[str], user: str) -> int:
         """Run a command until it exits; returns its exit status."""
         ctx = self._ctx
         try:
@@ -136,6 +138,7 @@ class _Session:
             ["sh", "-c", " ".join(command)] if command else ["sh"],
             self._feed(),
             key=key,
+            user=user,
             prompts=can_prompt,
             edits=ctx.edit is not None,
         )

@@ -34,6 +34,8 @@ async def date(ctx: ShellContext, argv: list[str]) -> int:
     now = datetime.datetime.fromtimestamp(ctx.clock.time(), datetime.UTC)
     moment, form = now, ""
     args = _SYNTAX.parse(argv)
+    if "u" not in args and ctx.env.get("TZ", "").removeprefix("Etc/") not in ("", "UTC", "UTC0"):
+        ctx.err("date: warning: $TZ is not emulated; the time is in UTC\n")
     for letter, value in args.options:
         if letter == "I":
             form = next((each for name, each in _ISO.items() if name.startswith(value)), "")

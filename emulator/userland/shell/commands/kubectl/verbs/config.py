@@ -36,6 +36,8 @@ async def config(kube: Session) -> int:
     document = kubeconfig.read(texts, ctx.files.read)
     current = document.get("current-context") or ""
     contexts = {each["name"]: each["context"] for each in document["contexts"]}
+    if words and action in ("view", "current-context", "get-contexts"):
+        raise UsageError(f"'kubectl config {action} {words[0]}' is not emulated")
     match action:
         case "view":
             shown = document if kube.args.on("raw") else _without_secrets(document)

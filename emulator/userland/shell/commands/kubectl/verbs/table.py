@@ -49,6 +49,16 @@ VERBS: Final = {
     "version": "version",
     "wait": "wait",
 }
+# The commands without operands, and those that take a command line after ``--``.
+WITHOUT_OPERANDS: Final = (
+    "api-resources",
+    "api-versions",
+    "apply",
+    "cluster-info",
+    "proxy",
+    "replace",
+)
+WITH_COMMAND: Final = ("create", "exec", "run")
 # Options that all commands take.
 COMMON: Final[Mapping[str, Option]] = {
     "namespace": Option("n"),
