@@ -60,6 +60,10 @@ async def _run(args: argparse.Namespace) -> int:
         remaining, away = injector_of(after).faults(), failed_servers(after)
         later = f"; it becomes ready when {away} can be reached" if away else ""
         for fault in faults:
-            if fault not in remaining:
-                print(f"healed: {names[fault]}{later}" if fault in names else f"healed: {fault}")
+            if fault in remaining:
+                continue
+            if fault in names:
+                print(f"healed: {names[fault]}{later}")
+            else:
+                print(f"healed: {fault.place if isinstance(fault, ProcessFault) else fault}")
     return 0

@@ -156,7 +156,7 @@ def test_programs_and_slow_machines_are_shown_until_they_are_healed(cluster: Pod
     assert cluster.node("node-1", "hostname").out == "node-1\n"
     again = cluster.podwire("slow", "etcd", check=False)
     assert (again.code, f"etcd {slow}" in again.err) == (2, True)
-    assert cluster.podwire("heal", "kube-proxy").out == "healed: node-0/kube-proxy is down\n"
+    assert cluster.podwire("heal", "kube-proxy").out == "healed: node-0/kube-proxy\n"
     assert cluster.podwire("heal", "node-1").out == "healed: node-1\n"
     assert cluster.podwire("heal", "etcd").out == "healed: etcd\n"
     assert "slow" not in cluster.podwire("status").out
