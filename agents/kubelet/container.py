@@ -194,7 +194,7 @@ class Container:
 
     def _resolver(self, network: StackNetwork) -> Resolver:
         """Resolve names according to this container's files and libc."""
-        return Resolver(network, self.files.read, self.image.libc, self.role.rng)
+        return Resolver(network, self.files.read, self.image.libc, self.role.rng, self.env)
 
     def commands(self) -> Commands:
         """The commands of the image, among them its programs."""

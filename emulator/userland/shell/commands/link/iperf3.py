@@ -192,9 +192,12 @@ def _problem(settings: Settings) -> str:
     return ""
 
 
-async def _connect(ctx: ShellContext, host: str, port: int, what: str) -> Pipe:
+async def _connect(
+    ctx: ShellContext, host: str, port: int, what: str, *, ipv4_only: bool = False
+) -> Pipe:
     try:
-        return await ctx.network.open_connection(await resolve(ctx, host), port)
+        address = await resolve(ctx, host, ipv4_only=ipv4_only)
+        return await ctx.network.open_connection(address, port)
     except ResolveError:
         raise _TestError(f"unable to connect {what}: Name or service not known") from None
     except OSError as error:
@@ -215,7 +218,8 @@ async def _client(
     )
     if problem := _problem(settings):
         raise OptionError(f"parameter error - {problem}")
-    control = _Control(ctx, await _connect(ctx, host, port, "to server"), cleanup)
+    pipe = await _connect(ctx, host, port, "to server", ipv4_only="4" in args)
+    control = _Control(ctx, pipe, cleanup)
     cookie = ctx.rng.randbytes(_COOKIE_BYTES // 2).hex().encode() + b"\0"
     control.writer.write(cookie)
     await control.expect(_PARAMETERS)

@@ -94,7 +94,9 @@ async def _address(ctx: ShellContext, options: _Options, host: str, port: str) -
         if "n" in options.flags:
             parse_address(host)
         is_ipv6 = "6" in options.flags
-        address = "::1" if is_ipv6 and host == "localhost" else await resolve(ctx, host)
+        address = "::1"
+        if not is_ipv6 or host != "localhost":
+            address = await resolve(ctx, host, ipv4_only="4" in options.flags)
         if ("4" if ":" in address else "6") in options.flags:
             raise ResolveError(host)
         return address
