@@ -242,6 +242,8 @@ class Container:
 
     async def run(self) -> int:
         """Run the program and return its exit code; cancelling it is like SIGKILL."""
+        if self.processes.first_pid == 1:
+            self.processes.usage = self.usage
         return await self.usage.counting(self._run())
 
     async def _run(self) -> int:
