@@ -19,7 +19,7 @@ from podwire.agents.kubelet.core.resolv_conf import resolv_conf
 from podwire.agents.kubelet.core.sandbox import complaint_of, create_sandbox, delete_sandbox
 from podwire.agents.kubelet.core.status import pod_phase
 from podwire.agents.kubelet.core.stopping import stop_order
-from podwire.agents.kubelet.core.sysctls import NOT_EMULATED
+from podwire.agents.kubelet.core.sysctls import NOT_EMULATED, InvalidSysctlError
 from podwire.agents.kubelet.core.volumes import VolumeError
 from podwire.agents.kubelet.hooks import run_hook
 from podwire.agents.kubelet.logs import PodLogs, last_output
@@ -213,7 +213,10 @@ class PodWorker:
             return False
         except (PodwireError, OSError) as error:
             self._back_off_sync()
-            text = texts.sandbox_failed(sandbox_id, node.plugin.plugin_type, str(error))
+            if isinstance(error, InvalidSysctlError):
+                text = texts.sandbox_not_started(str(error))
+            else:
+                text = texts.sandbox_failed(sandbox_id, node.plugin.plugin_type, str(error))
             self._event("Warning", "FailedCreatePodSandBox", text)
             return False
         finally:

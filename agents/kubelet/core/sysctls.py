@@ -35,6 +35,10 @@ SAFE: Final = frozenset(
 )
 
 
+class InvalidSysctlError(PodwireError):
+    """The kernel rejects the value of a pod's sysctl."""
+
+
 def sysctls_of(pod: PodSpec) -> dict[str, str]:
     """The values that a pod requests, by dotted name."""
     given = (pod.obj["spec"].get("securityContext") or {}).get("sysctls") or ()
@@ -63,7 +67,7 @@ def apply_sysctls(pod: PodSpec, ns: NetNs) -> list[str]:
             set_or_warn(ns, name, value, warnings.append)
         except SysctlError as error:
             text = str(error.strerror).lower()
-            raise PodwireError(f"write /proc/sys/{sysctl_path(name)}: {text}") from None
+            raise InvalidSysctlError(f"write /proc/sys/{sysctl_path(name)}: {text}") from None
     return warnings
 
 

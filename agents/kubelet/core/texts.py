@@ -79,6 +79,15 @@ def sandbox_failed(sandbox_id: str, plugin: str, cause: str) -> str:
     )
 
 
+def sandbox_not_started(cause: str) -> str:
+    """FailedCreatePodSandBox for an error of runc, which writes the sysctls."""
+    return (
+        "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to create "
+        "containerd task: failed to create shim task: OCI runtime create failed: runc create "
+        f"failed: unable to start container process: error during container init: {cause}"
+    )
+
+
 def sandbox_not_removed(uid: str, sandbox_id: str, plugin: str, cause: str) -> str:
     """FailedKillPod, as kuberuntime and containerd word it together."""
     inner = (

@@ -65,7 +65,7 @@ async def test_sysctls_are_applied_rejected_or_reported(podwire_cluster: Cluster
     events = await run("node-0", "kubectl get events")
     for name in ("vm.max_map_count", "fs.file-max", "kernel.shm_rmid_forced"):
         assert f'sysctl "{name}" is not emulated' in events
-    assert "write /proc/sys/net/ipv4/ip_local_port_range: invalid argument" in events
+    assert "init: write /proc/sys/net/ipv4/ip_local_port_range: invalid argument" in events
 
     web = {"name": "web", "image": "nginx"}
     tools = {"name": "c", "image": "nicolaka/netshoot", "command": ["sleep", "86400"]}
