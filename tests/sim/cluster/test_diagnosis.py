@@ -48,6 +48,8 @@ async def test_lookups_and_flannel(podwire_cluster: Cluster) -> None:
             began = clock()
             assert (await cluster.exec(where, "sh", "-c", script)).exit_code == 0, script
             assert (clock() - began > 2) == is_slow, script
+    names, counts = (await sh(cluster, "node-1", "cat /proc/net/stat/nf_conntrack")).splitlines()
+    assert dict(zip(names.split(), counts.split(), strict=True))["insert_failed"] == "00000001"
 
     await sh(cluster, "node-1", "rm /run/flannel/subnet.env")
     await asyncio.sleep(15)
