@@ -28,6 +28,7 @@ MAX_DATAGRAMS: Final = 256
 MAX_WAITING: Final = 128
 # How long a UDP scan waits for an ICMP error without -w.
 _SCAN_S: Final = 3.0
+# -N is implied, except for a listener whose input is empty.
 _SYNTAX: Final = Syntax(
     "4 6 d k|keep-open l|listen N n|nodns p|source-port= q= s|source= u|udp v|verbose w|wait= z",
     missing="b C c D e F f h I i M m O o P r S T t U V W X x Z exec sh-exec ssl send-only",
@@ -58,8 +59,6 @@ async def nc(ctx: ShellContext, argv: list[str]) -> int:
         None if args.value("q", "-1") == "-1" else args.seconds("q", 0),
         argv[end + 1 :],
     )
-    if ctx.style == "busybox" or argv[0] == "ncat" or options.quit_s is not None:
-        options.flags.add("N")
     if len(args.values("l")) > 1:
         options.flags.add("k")
     if options.program and "u" in args:
@@ -151,7 +150,7 @@ async def _converse(
 ) -> int:
     if not options.program:
         stdin = replace(ctx, stdin=None) if "d" in options.flags else ctx
-        stays_open = "N" not in options.flags
+        stays_open = ctx.style != "busybox" and "l" in options.flags and "N" not in options.flags
         await relay(stdin, reader, writer, options.wait_s, options.quit_s, stays_open=stays_open)
         return 0
     try:
@@ -344,15 +343,17 @@ async def relay(
 ) -> None:
     """Pass on data in both directions, until the peer closes or is silent for ``wait_s``.
 
-    ``quit_s`` limits the time after the end of the input.  With ``stays_open``, the end of the
-    input does not shut down the sending side.
+    ``quit_s`` limits the time after the end of the input.  With ``stays_open``, an empty input,
+    such as that of a background job, does not shut down the sending side.
     """
 
     async def send() -> None:
+        shuts_down = not stays_open
         while data := await _read(ctx):
             writer.write(data)
+            shuts_down = True
             await writer.drain()
-        if not stays_open and ctx.stdin is not None and writer.can_write_eof():
+        if shuts_down and ctx.stdin is not None and writer.can_write_eof():
             writer.write_eof()
         await _quit_after(quit_s)
 
