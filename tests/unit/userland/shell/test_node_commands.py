@@ -432,7 +432,7 @@ async def test_per_device_settings_are_files_that_can_be_read_and_written(tmp_pa
         await node.out("sysctl -w net.ipv4.neigh.v0.proxy_delay=0")
         assert await node.out("cat /proc/sys/net/ipv4/neigh/v0/proxy_delay") == "0\n"
         status, _, err = await node.run("sysctl net.ipv4.conf.nosuch.proxy_arp")
-        assert (status, "No such file" in err) == (255, True)
+        assert (status, "No such file" in err) == (1, True)
 
 
 async def test_tunnels_are_shown_under_both_commands(tmp_path: Path) -> None:
@@ -505,6 +505,6 @@ async def test_sysctl_reads_files_and_prefixes(tmp_path: Path) -> None:
         assert await node.out("sysctl -n -r reserved net.ipv4") == "1-4,9\n"
         status, _, err = await node.run("sysctl -w net.ipv4.tcp_ecn=1")
         assert (status, err) == (
-            255,
+            1,
             'sysctl: setting key "net.ipv4.tcp_ecn": not emulated\n',
         )

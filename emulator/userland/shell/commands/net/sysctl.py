@@ -23,7 +23,6 @@ SYNTAX: Final = Syntax(
 _CONFIG: Final = "/etc/sysctl.conf"
 # For ``--system``; a file hides those of the same name in later directories.
 _DIRECTORIES: Final = ("/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib")
-_FAILED: Final = 255
 
 
 async def sysctl(ctx: ShellContext, argv: list[str]) -> int:
@@ -146,11 +145,10 @@ class _Run:
             self._fail(f"error setting key '{name}': Read-only file system")
         else:
             self._fail(f'permission denied on key "{name}"')
-        self.status = 1
 
     def _fail(self, text: str) -> None:
         self._ctx.err(f"sysctl: {text}\n")
-        self.status = _FAILED
+        self.status = 1
 
 
 COMMAND: Final = Command(
