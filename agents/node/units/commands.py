@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fnmatch
 import functools
 from typing import TYPE_CHECKING, Final
 
@@ -12,6 +11,7 @@ from podwire.agents.node.units.journalctl import (
     format_entries,
     journalctl,
     last,
+    matching,
     utc,
 )
 from podwire.emulator.net.faults import CRASH, HANG, STOP, ProcessFault
@@ -42,6 +42,7 @@ _ONLY_FOR: Final = {**dict.fromkeys(("type", "state", "failed"), "list-units"), 
 _COLUMNS: Final = ("UNIT", "LOAD", "ACTIVE", "SUB", "DESCRIPTION")
 _SUBSTATES: Final = {"active": "running", "inactive": "dead", "failed": "failed"}
 _MARKS: Final = {"active": "●", "inactive": "○", "failed": "\N{MULTIPLICATION SIGN}"}
+_NOT_FOUND: Final = "not-found"
 # Exit codes of init scripts (LSB), which systemctl uses.
 NOT_RUNNING: Final = 3
 UNKNOWN_STATUS: Final = 4
@@ -84,35 +85,41 @@ async def _systemctl(
         return 0
     if not names:
         raise OptionError(f"{verb} needs a unit (available: {', '.join(units) or 'none'})")
-    is_query = verb == "status" or verb.startswith("is-")
+    if verb.startswith("is-"):
+        states = _query(units, verb, names, ctx)
+        shown = {} if verb == "is-enabled" else {_NOT_FOUND: "inactive"}
+        if "q" not in args:
+            ctx.out("".join(f"{shown.get(state, state)}\n" for state in states))
+        if verb.removeprefix("is-") in states:
+            return 0
+        return UNKNOWN_STATUS if _NOT_FOUND in states else 1 if verb == "is-failed" else NOT_RUNNING
     named = [
         unit
         for name in names
-        for unit in _matching(units, name)
-        or [find_unit(units, name, UNKNOWN_STATUS if is_query else NOT_INSTALLED)]
+        for unit in matching(units, name)
+        or [find_unit(units, name, UNKNOWN_STATUS if verb == "status" else NOT_INSTALLED)]
     ]
     if verb == "status":
         ctx.out("\n".join(_status(ctx, unit, lines) for unit in named))
         return 0 if all(unit.state == "active" for unit in named) else NOT_RUNNING
-    if is_query:
-        states = ["enabled" if verb == "is-enabled" else unit.state for unit in named]
-        if "q" not in args:
-            ctx.out("".join(f"{state}\n" for state in states))
-        return (
-            0 if verb.removeprefix("is-") in states else 1 if verb == "is-failed" else NOT_RUNNING
-        )
     # Every unit is enabled: it starts at boot.
     for unit in named if verb != "enable" or "now" in args else ():
         await _control(unit, verb, change)
     return 0
 
 
-def _matching(units: Mapping[str, Unit], pattern: str) -> list[Unit]:
-    return [
-        unit
-        for name, unit in units.items()
-        if name == pattern or fnmatch.fnmatchcase(f"{name}.service", pattern)
-    ]
+def _query(units: Mapping[str, Unit], verb: str, names: list[str], ctx: ShellContext) -> list[str]:
+    """Return the answers of an ``is-`` verb; a unit that does not exist has one too."""
+    states = []
+    for name in names:
+        try:
+            found = matching(units, name) or [find_unit(units, name, UNKNOWN_STATUS)]
+        except OptionError as error:
+            ctx.err(f"systemctl: {error}\n")
+            states.append(_NOT_FOUND)
+        else:
+            states += ["enabled" if verb == "is-enabled" else unit.state for unit in found]
+    return states
 
 
 def _list(units: Mapping[str, Unit], patterns: list[str], args: Arguments) -> str:
@@ -125,7 +132,7 @@ def _list(units: Mapping[str, Unit], patterns: list[str], args: Arguments) -> st
     if unknown := wanted - {"loaded", *_SUBSTATES, *_SUBSTATES.values()}:
         raise not_emulated(f"the state '{min(unknown)}'")
     wanted = wanted or ({"loaded"} if "a" in args else {"active", "failed"})
-    named = {unit.name for pattern in patterns or ["*"] for unit in _matching(units, pattern)}
+    named = {unit.name for pattern in patterns or ["*"] for unit in matching(units, pattern)}
     rows = [
         (f"{name}.service", "loaded", units[name].state, _SUBSTATES[units[name].state], name)
         for name in sorted(named)

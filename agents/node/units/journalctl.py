@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import fnmatch
 import math
 import re
 from typing import TYPE_CHECKING, Final
@@ -63,6 +64,15 @@ def find_unit(units: Mapping[str, Unit], word: str, status: int) -> Unit:
     return units[name]
 
 
+def matching(units: Mapping[str, Unit], pattern: str) -> list[Unit]:
+    """Return the units that a name or a glob pattern selects."""
+    return [
+        unit
+        for name, unit in units.items()
+        if name == pattern or fnmatch.fnmatchcase(f"{name}.service", pattern)
+    ]
+
+
 async def journalctl(units: Mapping[str, Unit], ctx: ShellContext, argv: list[str]) -> int:
     """Print the log of the current boot, which is the only one that a node keeps."""
     args = JOURNALCTL.parse(_join_boot_offsets(argv))
@@ -72,7 +82,11 @@ async def journalctl(units: Mapping[str, Unit], ctx: ShellContext, argv: list[st
     if since > until:
         raise OptionError("--since= must be before --until=.")
     sources = args.values("t")
-    named = dict.fromkeys(find_unit(units, name, 1) for name in args.values("u"))
+    named = dict.fromkeys(
+        unit
+        for name in args.values("u")
+        for unit in matching(units, name) or [find_unit(units, name, 1)]
+    )
     journals = [unit.journal for unit in named or (() if "k" in args else units.values())]
     kernel, seen = ctx.kernel.log, [0] * (len(journals) + 1)
     booted_at = ctx.clock.time() - (ctx.kernel.clock() - kernel.booted_at)

@@ -116,6 +116,10 @@ async def test_systemctl_agrees_with_the_faults(podwire_cluster: Cluster) -> Non
         await start(cluster)
     assert "node-1/kube" not in str(await cluster.trace("node-1", "node-0:81"))
     assert "could not be found" in await sh(cluster, "systemctl stop bird")
+    asked = "systemctl is-active kubelet nope 2>/dev/null; echo $?"
+    assert await sh(cluster, asked) == "active\ninactive\n0\n"
+    matched = await sh(cluster, "journalctl -u 'kube*'")
+    assert all(f"Started {name}.service" in matched for name in ("kubelet", "kube-proxy"))
     await sh(cluster, "iptables -A OUTPUT -p icmp -j LOG --log-prefix seen; ping -c1 127.0.0.1")
     assert "node-1 kernel: seen" in await sh(cluster, "journalctl -k -n 1")
 
