@@ -17,10 +17,11 @@ from podwire.emulator.net.faults import FLANNELD
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from podwire.agents.flannel.core.config import BackendConfig
+    from podwire.agents.flannel.core.config import BackendConfig, NetworkConfig
 
 FILE: Final = "net-conf.json"
 MIN_MTU: Final = 68 + VXLAN_OVERHEAD
+_DEFAULTS: Final = {"enableipv4": True, "enableipv6": False, "enablenftables": False}
 _BACKEND_FIELDS: Final = ("type", "vni", "port", "mtu", "directrouting", "learning")
 
 
@@ -43,6 +44,7 @@ def system_pod(configuration: Mapping[str, object]) -> SystemPod:
         data={FILE: json.dumps(configuration, indent=2) + "\n"},
         read_keys=(FILE,),
         mount_path="/etc/kube-flannel",
+        host_paths={"run": "/run/flannel"},
         skipped=("install-cni-plugin", "install-cni"),
     )
 
@@ -57,17 +59,20 @@ def read_backend(
     if FILE not in data:
         raise ConfigError(f"Failed to create SubnetManager: {FILE} does not exist")
     try:
-        backend = parse_network_config(data[FILE].encode()).backend
+        config = parse_network_config(data[FILE].encode())
     except ConfigError as error:
         raise ConfigError(f"Failed to create SubnetManager: {FILE}: {error}") from None
     before, after = json.loads(first[FILE]), json.loads(data[FILE])
-    changed = changed_keys(_folded(before), _folded(after))
+    backend, unchanged = config.backend, _same_in_effect(first[FILE], config)
+    edits = changed_keys(_DEFAULTS | _folded(before), _DEFAULTS | _folded(after))
+    changed = [key for key in edits if key not in unchanged]
     names = {key.lower(): key for key in (*before, *after)}
     ignored = [f"{names[key]} in {FILE}" for key in changed if key != "backend"]
     if "backend" not in changed:
         return None, ignored
     if backend.type not in SUPPORTED_BACKENDS:
-        return None, [*ignored, f"Backend.Type: {backend.type} in {FILE}"]
+        fallback = "flanneld falls back to the backend that the cluster was created with"
+        return None, [*ignored, f"Backend.Type: {backend.type} in {FILE} ({fallback})"]
     others = (key for key in after[names["backend"]] if key.lower() not in _BACKEND_FIELDS)
     ignored += [f"Backend.{key} in {FILE}" for key in others]
     if backend.type == "vxlan" and backend.mtu and not MIN_MTU <= backend.mtu <= nic_mtu:
@@ -76,6 +81,17 @@ def read_backend(
             "the MTU of the interface"
         )
     return backend, ignored
+
+
+def _same_in_effect(first: str, config: NetworkConfig) -> set[str]:
+    """Return the folded keys that have their installed values once defaults are filled in."""
+    try:
+        installed = parse_network_config(first.encode())
+    except ConfigError:  # valid only by the rules of an earlier era
+        return set()
+    fields = ("network", "subnet_len", "subnet_min", "subnet_max")
+    same = (name for name in fields if getattr(installed, name) == getattr(config, name))
+    return {name.replace("_", "") for name in same}
 
 
 def _folded(document: Mapping[str, Any]) -> dict[str, Any]:

@@ -55,12 +55,11 @@ def service_response(service: ServiceHealth) -> bytes:
 
 def mode_response(target: str, mode: str) -> bytes:
     """The response at kube-proxy's port for metrics, of which only the mode is there."""
+    status, text = "200 OK", mode
     if target != "/proxyMode":
-        return b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-    head = (
-        f"HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {len(mode)}"
-    )
-    return f"{head}\r\nConnection: close\r\n\r\n{mode}".encode()
+        status, text = "404 Not Found", "not emulated: this port serves only /proxyMode\n"
+    head = f"HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close"
+    return f"{head}\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode()
 
 
 def healthz_response(now: float) -> bytes:

@@ -173,6 +173,8 @@ class Handlers:
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]
+        if self._services.system_pods is not None:
+            faults += self._services.system_pods.problems()
         faults += self._full_tables.current()
         counters = self._uplink.transport.counters()
         if counters.send_drops:

@@ -28,6 +28,8 @@ class DaemonContainer:
         # Pods can overlap, after a forced deletion or with maxSurge; the newest has the daemons.
         self._current: ContainerContext | None = None
         self._set_held(is_held=True)
+        for unit in self._units:  # it has not run yet, so it was neither started nor stopped
+            unit.journal.clear()
 
     @property
     def is_crashed(self) -> bool:

@@ -45,8 +45,8 @@ class SystemPod:
     """A DaemonSet, with the ConfigMap ``config_map`` that has ``data``.
 
     Its first container reads the keys ``read_keys`` when it starts, and has the ConfigMap at
-    ``mount_path``.  ``skipped`` are the init containers of upstream's manifests, whose work the
-    node does itself.
+    ``mount_path`` and the node's directories ``host_paths``, by volume name.  ``skipped`` are the
+    init containers of upstream's manifests, whose work the node does itself.
     """
 
     name: str
@@ -58,6 +58,7 @@ class SystemPod:
     data: Mapping[str, str] = field(default_factory=dict)
     read_keys: tuple[str, ...] = ()
     mount_path: str = ""
+    host_paths: Mapping[str, str] = field(default_factory=dict)
     skipped: tuple[str, ...] = ()
 
     def owns(self, pod: Mapping[str, Any]) -> bool:
@@ -86,6 +87,10 @@ class SystemPod:
             pod["volumes"] = [{"name": self.config_map, "configMap": {"name": self.config_map}}]
             mount = {"name": self.config_map, "mountPath": self.mount_path}
             pod["containers"][0]["volumeMounts"] = [mount]
+        for name, path in self.host_paths.items():
+            pod.setdefault("volumes", []).append({"name": name, "hostPath": {"path": path}})
+            mounts = pod["containers"][0].setdefault("volumeMounts", [])
+            mounts.append({"name": name, "mountPath": path})
         spec = {
             "selector": {"matchLabels": dict([*self.labels.items()][:1])},
             "template": {"metadata": {"labels": dict(self.labels)}, "spec": pod},

@@ -21,7 +21,7 @@ from podwire.emulator.userland.shell.run import base_name
 from podwire.emulator.userland.workloads.image import ETC_FILES, Image, PulledImage
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from podwire.agents.kubelet.container import Container
     from podwire.agents.kubelet.core.spec import ContainerSpec, PodSpec
@@ -93,6 +93,19 @@ class SystemPods:
         for pod in self._pods:
             if (worker := find_worker(pod, self._kubelet)) is not None:
                 await until_settled(worker, gathers=False)
+
+    def problems(self) -> Iterator[str]:
+        """Name the daemons that are down because of their pods; faults are listed elsewhere."""
+        programs = self._programs
+        for pod in self._pods:
+            units = (unit for each in pod.containers for unit in each.units)
+            down = [each for each in units if each in programs.held]
+            if down := [each for each in down if not programs.is_crashed(each)]:
+                yield (
+                    f"{' and '.join(down)} {'are' if down[1:] else 'is'} not running: DaemonSet "
+                    f"{pod.name} has no running container for {'them' if down[1:] else 'it'} on "
+                    f"this node (kubectl -n {pod.namespace} get pods -o wide)"
+                )
 
     def _restart_now(self, unit: str) -> None:
         """End the backoff of a container whose daemon was healed."""

@@ -38,6 +38,10 @@ class Journal:
         for watcher in self.watchers:
             watcher()
 
+    def clear(self) -> None:
+        """Forget all lines."""
+        self._entries.clear()
+
     def entries(self, since: int = 0) -> list[Entry]:
         """Return the lines that were added after ``written`` had the value ``since``."""
         return [*self._entries][max(0, len(self._entries) - (self.written - since)) :]

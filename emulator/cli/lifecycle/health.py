@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import ssl
+import sys
 from typing import TYPE_CHECKING, Final, cast
 from urllib.parse import urlsplit
 
@@ -45,6 +46,14 @@ async def check_health(components: Iterable[ComponentStatus]) -> None:
         component["responding"] = component["ready"] = response is not None
         copied = {key: value for key, value in (response or {}).items() if key in _NODE_FIELDS}
         component |= cast("ComponentStatus", copied)
+
+
+def warn_about_nodes(nodes: list[ComponentStatus]) -> None:
+    """Print the current problems of nodes; call it outside an event loop."""
+    asyncio.run(check_health(nodes))
+    for node in nodes:
+        for text in node.get("faults", ()):
+            print(f"warning: {node['name']}: {text}", file=sys.stderr, flush=True)
 
 
 async def check_etcd_writes(etcd: ComponentStatus, control: Path) -> None:

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.caller import Caller
     from podwire.emulator.cluster.supervisor.starting import Step
-    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
 
 # How often new log lines are printed in the foreground, and how many each time: a person must be
 # able to follow them, even if a hundred nodes log at the same time.
@@ -280,13 +280,15 @@ def run_cluster(
 
     going_down = threading.Event()
 
-    def on_up(_: ClusterStatus) -> None:
+    def on_up(status: ClusterStatus) -> None:
         progress.finish()
         print(_next_steps(plan, lifetime, time.monotonic() - started_at))
         print("Press Ctrl-C to stop and remove the cluster.", flush=True)
         # In a thread: a terminal that stops reading must not stop the cluster.
         arguments = (plan.log("supervisor").parent, going_down)
         threading.Thread(target=_show_logs, args=arguments, daemon=True, name="up.logs").start()
+        checked = (plan, status["nodes"])
+        threading.Thread(target=_warn_about_daemons, args=checked, daemon=True).start()
 
     try:
         end = supervise(
@@ -383,6 +385,14 @@ def name_file_in_errors(path: str | None) -> Iterator[None]:
         if path is None:
             raise
         raise UsageError(f"{path}: {error}") from None
+
+
+def _warn_about_daemons(plan: ClusterPlan, nodes: list[ComponentStatus]) -> None:
+    """A cluster starts even if its system pods do not, so that the user can repair them."""
+    if plan.spec.system_pods:
+        from podwire.emulator.cli.lifecycle.health import warn_about_nodes
+
+        warn_about_nodes([node.copy() for node in nodes])
 
 
 def _next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
@@ -530,6 +540,7 @@ def _wait_until_up(
             progress.finish()
             took_s = time.monotonic() - started_at
             print(_next_steps(plan, lifetime, took_s), end="", flush=True)
+            _warn_about_daemons(plan, message["nodes"])
             return 0
         elif "error" in message:
             progress.finish()
@@ -558,8 +569,8 @@ def _supervisor_process(
     def on_progress(step: Step) -> None:
         send({"step": step})
 
-    def on_up(_: ClusterStatus) -> None:
-        send({"up": True})
+    def on_up(status: ClusterStatus) -> None:
+        send({"up": True, "nodes": status["nodes"] if plan.spec.system_pods else []})
         terminal.close()
 
     from podwire.emulator.cluster.supervisor.launch import supervise

@@ -96,6 +96,8 @@ async def test_kube_proxy_follows_its_config_map(podwire_cluster: Cluster) -> No
     assert "programming iptables rules" in await proxy.log()
     assert "KUBE-SVC-" in await proxy.exec("iptables-save")
     assert await proxy.warnings() == ""
+    assert (await sh(cluster, "journalctl -u kube-proxy")).count("systemd[1]") == 1
+    assert "not emulated" in await sh(cluster, "curl -s localhost:10249/metrics")
     text = await proxy.exec("cat", "/var/lib/kube-proxy/config.conf")
 
     edited = text.replace("masqueradeAll: false", "masqueradeAll: true")
@@ -138,6 +140,8 @@ async def test_a_daemon_runs_only_while_its_pod_does(podwire_cluster: Cluster) -
     assert "the container's args" in await proxy.warnings()
     await proxy.edit({"nodeSelector": {"kubernetes.io/hostname": "node-0"}})
     assert await sh(cluster, "systemctl is-active kube-proxy") == "inactive\n"
+    async with cluster._machines.connect("node-1") as node:
+        assert "kube-proxy is not running: DaemonSet" in (await node.status())["faults"][0]
     assert "has no running pod" in await sh(cluster, "systemctl start kube-proxy")
     async with cluster.poweroff("node-1"):
         pass
@@ -152,12 +156,18 @@ async def test_flannel_follows_its_config_map(podwire_cluster: Cluster) -> None:
     web = await web_pod(cluster)
     assert "Allocated lease" in await flannel.log()
     assert await flannel.warnings() == ""
+    assert "FLANNEL_SUBNET=" in await flannel.exec("cat", "/run/flannel/subnet.env")
+    usual = {"Network": "10.2.0.0/16", "EnableNFTables": False, "Backend": {"Type": "vxlan"}}
     first = json.loads(await flannel.exec("cat", "/etc/kube-flannel/net-conf.json"))
 
     async def use(**backend: Any) -> None:
         text = json.dumps({**first, "Backend": backend})
         await flannel.restart("kube-flannel-cfg", {"net-conf.json": text})
 
+    await flannel.restart("kube-flannel-cfg", {"net-conf.json": json.dumps(usual)})
+    assert await flannel.warnings() == ""
+    await use(Type="wireguard")
+    assert "wireguard in net-conf.json (flanneld falls back" in await flannel.warnings()
     await use(Type="vxlan", VNI=7, Port=4789, MTU=1400, GBP=True)
     link = await sh(cluster, "ip -d link show flannel.7")
     assert "mtu 1350" in link
