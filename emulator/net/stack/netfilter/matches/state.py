@@ -134,7 +134,7 @@ def _parse_names(text: str, names: dict[str, CtState], label: str) -> int:
         value = names.get(word.upper())
         if value is None:
             raise ParameterError(f'Bad {label} "{word}"')
-        bits |= value
+        bits |= int(value)  # an IntFlag would make each match run Python code of enum
     return bits
 
 
