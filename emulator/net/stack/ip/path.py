@@ -84,7 +84,10 @@ class IpPath(ABC):
             self._ns.sweep_later()
         if flow is not None:
             flow.record_length(len(packet.data))
-            if connection is not None and all(c is not connection for c, *_ in flow.connections):
+            if connection is not None:
+                for logged in flow.connections:
+                    if logged[0] is connection:
+                        return drop
                 flow.connections.append((connection, packet.ct_reply, len(packet.data)))
         return drop
 
@@ -402,10 +405,13 @@ class IpPath(ABC):
 
     def _route_output(self, packet: Packet) -> Route | None:
         ns = self._ns
-        if ns.policy is not None:
+        if ns.policy is None:
+            route = ns.local.lookup(packet.dst) or ns.main.match(packet.dst)
+        else:
             route = self._route_by_rules(packet, "lo")
-            return route.path(ns.path_hash(packet)) if route is not None else None
-        return ns.route_output(packet.dst, flow_hash=ns.path_hash(packet))
+        if route is not None and route.nexthops:
+            return route.path(ns.path_hash(packet))
+        return route
 
     def _out_device(self, route: Route) -> Device:
         ns = self._ns

@@ -20,6 +20,7 @@ from podwire.emulator.net.stack.netfilter.conntrack.connection import (
     CT_NEW,
     DST_NAT_DONE,
     DYING,
+    NAT_MASK,
     SEEN_REPLY,
     SRC_NAT_DONE,
     UNTRACKED,
@@ -55,6 +56,7 @@ _HOOK_NAMES: Final = tuple(hook.name for hook in Hook)
 _DEFAULTS: Final[Mapping[str, int]] = {}
 _ENTERS: Final = (Hook.PREROUTING, Hook.OUTPUT)
 _LEAVES: Final = (Hook.INPUT, Hook.POSTROUTING)
+_CONFIRMED_OR_NAT: Final = CONFIRMED | NAT_MASK
 
 
 class RuleInfo(NamedTuple):
@@ -118,6 +120,8 @@ class Netfilter(PacketFilter):
         self.recent = RecentLists()
         self.sets = IpSets(rng=rng, changed=view.invalidate_flows, references=self._set_references)
         self.tracking = False
+        # False until a table has been installed, which never happens in most pods.
+        self._has_chains = False
         # A note on a chain, by ``TABLE CHAIN``, e.g. the policy it belongs to: traces and drops
         # show it.
         self.notes: dict[str, str] = {}
@@ -139,6 +143,8 @@ class Netfilter(PacketFilter):
 
     def hook(self, hook: Hook, packet: Packet, in_dev: str, out_dev: str) -> Drop | None:
         """Take a packet through one hook; it is changed in place."""
+        if not self.tracking and not self._has_chains and packet.ct is None:
+            return None
         drop: Drop | None
         nftables = self.nftables
         entering = hook in _ENTERS
@@ -220,6 +226,8 @@ class Netfilter(PacketFilter):
         connection = packet.ct
         if connection is None or connection is UNTRACKED:
             return None
+        if connection.status & _CONFIRMED_OR_NAT == CONFIRMED:
+            return None  # only the first packet can set up a translation
         done = SRC_NAT_DONE if source else DST_NAT_DONE
         if (
             not connection.status & (done | CONFIRMED | DYING)
@@ -320,6 +328,7 @@ class Netfilter(PacketFilter):
         for hook, name in enumerate(_HOOK_NAMES):
             chain = None if is_unused else table.present.get(name)
             base_chains[hook] = (table, chain) if chain is not None else None
+        self._has_chains = True
         if not self.tracking:
             self.tracking = table.name == "nat" or any(
                 rule.spec.needs_conntrack for chain in table.chains.values() for rule in chain.rules

@@ -161,8 +161,9 @@ class ConnectionTable(ABC):
                 self._arm(connection)
         self._flushing = True
         try:
-            for _ in range(len(self._replies)):
-                self._ns.output(self._replies.popleft())
+            if self._replies:
+                for _ in range(len(self._replies)):
+                    self._ns.output(self._replies.popleft())
             for _ in range(len(self._ready)):
                 self._flush(self._ready.popleft(), now)
         finally:
@@ -183,7 +184,7 @@ class ConnectionTable(ABC):
             packet = emit_packet(
                 src, dst, sport, dport, self._ident, segment, self.settings.default_ttl
             )
-            drop = self._ns.output(packet, gso_size=segment.gso_size)
+            drop = self._ns.output(packet, gso_size=size)
             if drop is not None and (drop.icmp is not None or drop.mtu):
                 self._dropped(connection, segment, drop)
         state = connection.state

@@ -34,5 +34,7 @@ class RttEstimator:
 
     def rto(self) -> float:
         """The timeout to arm now, doubled for each expiry since the last progress."""
+        if not self.backoff and self._base < RTO_MAX_S:
+            return self._base
         # The exponent is bounded so that a long persist never computes a huge power.
         return min(RTO_MAX_S, self._base * (1 << min(self.backoff, 12)))

@@ -76,7 +76,7 @@ class TcpInput(TcpOutput):
             self._keepalive.heard(now)
 
         # First, check the sequence number (with Linux's bounds: tcp_sequence()).
-        if end < rcv.acked or seq > max(rcv.advertised, rcv.next):
+        if end < rcv.acked or (seq > rcv.next and seq > rcv.advertised):
             if flags & RST:
                 return
             if state is State.TIME_WAIT and flags & FIN:
@@ -178,10 +178,12 @@ class TcpInput(TcpOutput):
                 self._send_challenge_ack(now)  # RFC 5961 section 5.2
                 return False
             ack = una
-        sack = [
-            (una + ((left - una) & SEQ_MASK), una + ((right - una) & SEQ_MASK))
-            for left, right in segment.options.sack
-        ]
+        sack: list[tuple[int, int]] = []
+        if blocks := segment.options.sack:
+            sack = [
+                (una + ((left - una) & SEQ_MASK), una + ((right - una) & SEQ_MASK))
+                for left, right in blocks
+            ]
         pure = not segment.payload and not flags & (SYN | FIN)
         if snd.on_ack(seq, ack, window, sack, pure=pure, now=now):
             self._retries = 0

@@ -151,20 +151,17 @@ class TcpOutput:
                 fields = (seq & SEQ_MASK, ack, ACK | flags, window, payload, options, gso_size)
                 out.append(tuple.__new__(Segment, fields))
             if ack >= 0:
-                self._clear_ack()
+                self._ack_now, self._acks_owed = False, 0
         if self._wants_probe:
             self._wants_probe = False
             out.append(self._ack_segment(self.snd.una - 1))  # old number: the peer must answer
         if (self._ack_now or self._acks_owed) and state is not State.CLOSED:
             out += [self._ack_segment(self.snd.nxt) for _ in range(self._acks_owed or 1)]
-        self._clear_ack()
-        return out
-
-    def _clear_ack(self) -> None:
         self._ack_now = False
         self._acks_owed = 0
         if not self.rcv.unacked:
             self._delack_at = None
+        return out
 
     def _syn(self, now: float) -> Segment:
         snd = self.snd

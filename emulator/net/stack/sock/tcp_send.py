@@ -202,15 +202,14 @@ class Sender:
                 if self.una <= left < right <= self.nxt:
                     fresh += sum(b - a for a, b in self.sacked.add(left, right))
         advanced = ack > self.una
-        duplicate = (
-            pure and ack == self.una and window == self.window and not advanced and self.flight > 0
-        )
+        duplicate = pure and ack == self.una and window == self.window and self.nxt > ack
         if self.wl1 < seq or (self.wl1 == seq and self.wl2 <= ack):
             if window > self.window and self.una == self.nxt:
                 self.rto_at = None  # the persist timer is no longer needed
                 self.rtt.backoff = 0
-            self.window = window
-            self.max_window = max(self.max_window, window)
+            if window != self.window:
+                self.window = window
+                self.max_window = max(self.max_window, window)
             self.wl1, self.wl2 = seq, ack
         if advanced:
             self._advance(ack, now)
@@ -251,8 +250,11 @@ class Sender:
             self._cwnd_limited or (cc.cwnd < cc.ssthresh and 2 * flight > cc.cwnd)
         ):
             cc.on_ack(acked)
-        self.rto_at = now + self.rtt.rto() if self.una < self.nxt else None
-        self._schedule_probe(now)
+        if ack < self.nxt:
+            self.rto_at = now + self.rtt.rto()
+            self._schedule_probe(now)
+        else:
+            self.rto_at = self.probe_at = None
 
     def _schedule_probe(self, now: float) -> None:
         """Arm or cancel the probe timer (tcp_schedule_loss_probe)."""
@@ -397,13 +399,13 @@ class Sender:
             self._poll_mtu_probe(chunks, self._mtu_search)
         if self.nxt < last:
             self._poll_new(chunks, last, now)
+        if self.rto_at is None and self.una < last:
+            # With nothing in flight this is the persist timer (zero or silly window).
+            self.rto_at = now + self.rtt.rto()
         if chunks:
             self._sent_at = now
             if self.recovery is Recovery.OPEN:
                 self._schedule_probe(now)
-        if self.rto_at is None and self.una < last:
-            # With nothing in flight this is the persist timer (zero or silly window).
-            self.rto_at = now + self.rtt.rto()
         return chunks
 
     def _poll_mtu_probe(self, chunks: list[Chunk], search: MtuSearch) -> None:

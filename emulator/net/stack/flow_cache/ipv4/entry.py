@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 ACK, PSH = 0x10, 0x08
 _PLAIN_FLAGS: Final = (ACK, ACK | PSH)
 _U16 = struct.Struct("!H")
+# Length, identification, middle, checksum, tail, sequence number, ACK and offset, flags, window.
+_JOIN_FIELDS = struct.Struct("!2xHH4sH12sI5sB2s")
 # Packet sizes an entry keeps structs for; TCP bulk has two, datagrams a handful.
 MAX_STRUCTS: Final = 64
 
@@ -329,7 +331,6 @@ class FlowEntry:
         if mss <= 0 or header_len < 40:
             return self._one(batch[:size], prefix, now)
         limit = max(1, (gso.MAX_LENGTH - header_len) // mss)
-        key_end = prefix + 24
         const = self._ip_const + length
         pseudo = self._pseudo + (length - 20)
         # Acknowledgment, window and options must not change within a super-segment.
@@ -339,29 +340,30 @@ class FlowEntry:
         seq = int.from_bytes(batch[prefix + 24 : prefix + 28], "big")
         payloads: list[bytes] = []
         flags = 0
-        position = 0
-        while position < len(batch) and len(payloads) < limit:
+        first, middle, tail = self._first, self._middle, self._tail
+        unpack = _JOIN_FIELDS.unpack_from
+        padding = 8 * (length & 1)
+        for position in range(0, min(len(batch), limit * size), size):
             at = position + prefix
+            total, ident, two, check, three, number, ack, bits, offered = unpack(batch, at)
             if (
-                batch[position : at + 2] != self._first
-                or batch[at + 6 : at + 10] != self._middle
-                or batch[at + 12 : position + key_end] != self._tail
-                or int.from_bytes(batch[at + 2 : at + 4], "big") != length
-                or int.from_bytes(batch[at + 24 : at + 28], "big") != seq
-                or batch[at + 28 : at + 33] != ack_window
-                or batch[at + 34 : at + 36] != window
-                or batch[at + 40 : at + header_len] != options
-                or batch[at + 33] not in _PLAIN_FLAGS
-                or (const + _sum(batch[at + 4 : at + 6]) + _sum(batch[at + 10 : at + 12])) % 0xFFFF
+                not batch.startswith(first, position)
+                or two != middle
+                or three != tail
+                or total != length
+                or number != seq
+                or ack != ack_window
+                or offered != window
+                or (options and not batch.startswith(options, at + 40))
+                or bits not in _PLAIN_FLAGS
+                or (const + ident + check) % 0xFFFF
             ):
                 break
-            segment = batch[at + 20 : at + length]
-            value = _sum(segment) << 8 if (length - 20) & 1 else _sum(segment)
-            if (value + pseudo) % 0xFFFF:
+            value = int.from_bytes(batch[at + 20 : at + length], "big") % 0xFFFF
+            if ((value << padding) + pseudo) % 0xFFFF:
                 break
             payloads.append(batch[at + header_len : at + length])
-            flags = batch[at + 33]
-            position += size
+            flags = bits
             seq = (seq + mss) & 0xFFFFFFFF
             if flags & PSH:
                 break

@@ -96,7 +96,7 @@ class Nat:
         if connection is None:
             return None
         reply = packet.ct_reply
-        error = is_icmp_error(packet)
+        error = packet.proto == ICMP and is_icmp_error(packet)
         if error and packet.data[packet.header_len] == icmpv4.REDIRECT:
             if connection.status & NAT_MASK:
                 detail = "nf_nat: an ICMP redirect for a translated connection cannot be delivered"

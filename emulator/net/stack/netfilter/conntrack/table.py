@@ -191,7 +191,7 @@ class ConntrackTable:
         """
         if packet.ct is not None:
             return None
-        if is_icmp_error(packet):
+        if packet.proto == ICMP and is_icmp_error(packet):
             self._track_icmp_error(packet, local=local)
             return None
         key = tuple_of(packet)
