@@ -17,6 +17,7 @@ class NodeMethod(StrEnum):
     CAPTURE = auto()
     NETNS = auto()
     ROUTES_TO = auto()
+    INSPECT = auto()
     PROBE_PLAN = auto()
     TRACE_ARM = auto()
     PROBE = auto()

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus
+    from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -61,6 +62,7 @@ class Handlers:
         return ControlServer(
             {
                 NodeMethod.STATUS: self._status,
+                NodeMethod.INSPECT: self._inspect,
                 NodeMethod.EXEC: commands.exec,
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
@@ -170,6 +172,11 @@ class Handlers:
         await self._joined.serve(call, reader, writer)
 
     # -- status ------------------------------------------------------------------------------------
+
+    async def _inspect(self, call: Call) -> NodeState:
+        from podwire.agents.node.control.inspection import inspect
+
+        return inspect(self._config.name, self._kernel, self._services)
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

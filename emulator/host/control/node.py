@@ -23,6 +23,7 @@ if TYPE_CHECKING:
         ProbeOutcome,
         Step,
     )
+    from podwire.emulator.host.control.node_state import NodeState
 
 
 class NodeClient(TypedClient):
@@ -74,6 +75,10 @@ class NodeClient(TypedClient):
     async def netns(self) -> list[Namespace]:
         """Return the network namespaces, the root namespace first."""
         return cast("list[Namespace]", await self._call(NodeMethod.NETNS))
+
+    async def inspect(self) -> NodeState:
+        """Return what the node's kernel has, and what its daemons want."""
+        return cast("NodeState", await self._call(NodeMethod.INSPECT))
 
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
         """Return the prefixes of the routes that match each address, most specific first.

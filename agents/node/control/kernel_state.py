@@ -1,0 +1,90 @@
+"""Reads a network namespace into the plain values of ``NodeState``."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.net.addr import format_ip, format_mac
+from podwire.emulator.net.stack.sock.tcp_state import State
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_state import Device, Listener, NamespaceState, Route
+    from podwire.emulator.net.stack.netns import NetNs
+
+
+def namespace_state(ns: NetNs) -> NamespaceState:
+    """Return the devices, tables, listeners and drop counters of a namespace."""
+    return {
+        "name": ns.name,
+        "devices": _devices(ns),
+        "routes": _routes(ns),
+        "neighbours": [
+            {
+                "ip": format_ip(entry.ip),
+                "mac": "" if entry.mac is None else format_mac(entry.mac),
+                "device": entry.dev,
+                "state": str(entry.state),
+            }
+            for entry in ns.neighs()
+        ],
+        "fdb": [
+            {"mac": format_mac(entry.mac), "device": entry.dev, "dst": format_ip(entry.dst)}
+            for entry in ns.fdb()
+            if entry.dst is not None
+        ],
+        "listeners": _listeners(ns),
+        "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
+    }
+
+
+def _devices(ns: NetNs) -> list[Device]:
+    addresses: dict[str, list[str]] = {}
+    for address in ns.addrs():
+        addresses.setdefault(address.dev, []).append(f"{format_ip(address.ip)}/{address.length}")
+    return [
+        {
+            "name": link.name,
+            "kind": link.kind,
+            "up": link.up,
+            "carrier": link.running,
+            "mac": format_mac(link.mac),
+            "mtu": link.mtu,
+            "addresses": addresses.get(link.name, []),
+            "master": link.master,
+            "hairpin": link.hairpin,
+            "vni": link.vni,
+            "port": link.port,
+            "rx_packets": link.rx_packets,
+            "rx_bytes": link.rx_bytes,
+            "rx_dropped": link.rx_dropped,
+            "tx_packets": link.tx_packets,
+            "tx_bytes": link.tx_bytes,
+            "tx_dropped": link.tx_dropped,
+        }
+        for link in ns.links()
+    ]
+
+
+def _routes(ns: NetNs) -> list[Route]:
+    return [
+        {
+            "dst": f"{format_ip(route.dst.network)}/{route.dst.length}",
+            "via": "" if path.gateway is None else format_ip(path.gateway),
+            "device": path.dev,
+            "type": str(route.type),
+            "protocol": route.protocol,
+            "table": table,
+        }
+        for table in ns.tables()
+        if table != "local"
+        for route in ns.routes(table)
+        for path in [each for _, each in route.paths] or [route]
+    ]
+
+
+def _listeners(ns: NetNs) -> list[Listener]:
+    return [
+        {"protocol": proto, "address": format_ip(info.local.ip), "port": info.local.port}
+        for proto, info, _ in ns.sockets.sockets()
+        if info.state is (State.LISTEN if proto == "tcp" else State.CLOSED)
+    ]

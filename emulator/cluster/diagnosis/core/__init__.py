@@ -1,0 +1,1 @@
+"""Derives causes from the state of a cluster; no I/O."""

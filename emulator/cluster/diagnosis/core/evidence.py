@@ -1,0 +1,82 @@
+"""The state of a cluster, from which causes are derived."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.host.control.node_state import NamespaceState, NodeState
+
+Object = dict[str, Any]
+
+
+class Owner(NamedTuple):
+    """The machine and network namespace that have an address."""
+
+    node: str
+    namespace: NamespaceState
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """A cluster at one moment.
+
+    ``objects`` has the API's objects by kind, such as ``Pod``, or ``IPPool.crd.projectcalico.org``
+    for a custom resource.  It is empty if the API server is unavailable, and ``api_error`` has the
+    reason.  ``nodes`` are the machines that responded, and ``silent`` has the reason for each other
+    one.
+    """
+
+    network: str = ""
+    pod_cidr: str = ""
+    service_cidr: str = ""
+    topology: Topology = field(default_factory=Topology)
+    objects: Mapping[str, Sequence[Object]] = field(default_factory=dict)
+    api_error: str = ""
+    nodes: Mapping[str, NodeState] = field(default_factory=dict)
+    silent: Mapping[str, str] = field(default_factory=dict)
+
+    def all(self, kind: str) -> Sequence[Object]:
+        """Return the objects of a kind, in all namespaces."""
+        return self.objects.get(kind, ())
+
+    def get(self, kind: str, name: str, namespace: str = "") -> Object | None:
+        """Return an object, or None."""
+        return self._by_name.get((kind, namespace, name))
+
+    @cached_property
+    def _by_name(self) -> Mapping[tuple[str, str, str], Object]:
+        return {
+            (kind, each["metadata"].get("namespace", ""), each["metadata"]["name"]): each
+            for kind, found in self.objects.items()
+            for each in found
+        }
+
+    @cached_property
+    def pods_by_address(self) -> Mapping[str, Object]:
+        """The pods that have their own network namespace and have not finished."""
+        return {
+            pod["status"]["podIP"]: pod
+            for pod in self.all("Pod")
+            if pod.get("status", {}).get("podIP")
+            and not pod["spec"].get("hostNetwork")
+            and pod["status"].get("phase") not in ("Succeeded", "Failed")
+        }
+
+    @cached_property
+    def owners(self) -> Mapping[str, Owner]:
+        """The owner of each address on a device, except those of loopback and dummy devices."""
+        return {
+            address.partition("/")[0]: Owner(name, namespace)
+            for name, node in self.nodes.items()
+            for namespace in node["namespaces"]
+            for device in namespace["devices"]
+            if device["kind"] not in ("lo", "dummy")
+            for address in device["addresses"]
+        }

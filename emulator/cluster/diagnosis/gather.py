@@ -1,0 +1,81 @@
+"""Collects the ``Evidence`` of a running cluster from its API server and its nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.client import resource
+from podwire.emulator.net.faults import ProcessFault
+from podwire.emulator.net.topology import Topology
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Object
+    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+
+RESOURCES: Final = (
+    resource.PODS,
+    resource.SERVICES,
+    resource.ENDPOINTSLICES,
+    resource.NODES,
+    resource.NAMESPACES,
+    resource.DEPLOYMENTS,
+    resource.INGRESSES,
+    resource.NETWORKPOLICIES,
+    resource.EVENTS,
+)
+
+
+async def gather(
+    api: RestClient, status: ClusterStatus, transport: Connector = UNIX_SOCKETS
+) -> Evidence:
+    """Read the cluster's state; components that do not respond are recorded as such."""
+    machines = machines_of(status)
+    (objects, api_error), states = await asyncio.gather(
+        _objects(api, status), asyncio.gather(*(_inspect(each, transport) for each in machines))
+    )
+    named = [(machine["name"], state) for machine, state in zip(machines, states, strict=True)]
+    return Evidence(
+        network=status["network"],
+        pod_cidr=status.get("pod_cidr") or "",
+        service_cidr=status.get("service_cidr") or "",
+        topology=Topology.from_json(status["topology"]) if "topology" in status else Topology(),
+        objects=objects,
+        api_error=api_error,
+        nodes={name: state for name, state in named if not isinstance(state, str)},
+        silent={name: state for name, state in named if isinstance(state, str)},
+    )
+
+
+async def _objects(
+    api: RestClient, status: ClusterStatus
+) -> tuple[dict[str, Sequence[Object]], str]:
+    """Return the objects by kind, or none and the reason."""
+    # An API server that hangs would delay the result by a minute.
+    if fault := status["controlplane"].get("fault"):
+        return {}, ProcessFault(fault, "controlplane").with_remedy()
+    try:
+        lists = await asyncio.gather(*(api.list(each) for each in RESOURCES))
+    except (PodwireError, OSError) as error:
+        return {}, str(error)
+    return {each.kind: found.items for each, found in zip(RESOURCES, lists, strict=True)}, ""
+
+
+async def _inspect(machine: ComponentStatus, transport: Connector) -> NodeState | str:
+    """Return the state of a machine, or the reason why it does not respond."""
+    try:
+        await check_node(machine, transport)
+        async with NodeClient(machine["control"], transport) as client:
+            return await client.inspect()
+    except PodwireError as error:
+        return str(error)

@@ -1,0 +1,144 @@
+"""The result of a node's ``inspect`` method: what its kernel has, and what its daemons want."""
+
+from __future__ import annotations
+
+from typing import TypedDict
+
+
+class Device(TypedDict):
+    """A network device; ``addresses`` have their prefix lengths."""
+
+    name: str
+    kind: str
+    up: bool
+    carrier: bool
+    mac: str
+    mtu: int
+    addresses: list[str]
+    # The bridge of which it is a port, or "".
+    master: str
+    hairpin: bool
+    # The VNI and UDP port of a VXLAN device; 0 for others.
+    vni: int
+    port: int
+    rx_packets: int
+    rx_bytes: int
+    rx_dropped: int
+    tx_packets: int
+    tx_bytes: int
+    tx_dropped: int
+
+
+class Route(TypedDict):
+    """A route; ``dst`` is a prefix such as ``0.0.0.0/0``, and ``via`` is "" without a gateway."""
+
+    dst: str
+    via: str
+    device: str
+    type: str
+    protocol: str
+    table: str
+
+
+class Neighbour(TypedDict):
+    """An ARP entry; ``mac`` is "" while it is unresolved."""
+
+    ip: str
+    mac: str
+    device: str
+    state: str
+
+
+class ForwardingEntry(TypedDict):
+    """The VTEP to which a VXLAN device sends the frames for a MAC address."""
+
+    mac: str
+    device: str
+    dst: str
+
+
+class Listener(TypedDict):
+    """A listening TCP socket, or an unconnected UDP socket."""
+
+    protocol: str
+    address: str
+    port: int
+
+
+class NamespaceState(TypedDict):
+    """A network namespace."""
+
+    name: str
+    devices: list[Device]
+    routes: list[Route]
+    neighbours: list[Neighbour]
+    fdb: list[ForwardingEntry]
+    listeners: list[Listener]
+    # The number of dropped packets, by ``DropReason``.
+    drops: dict[str, int]
+
+
+class Session(TypedDict):
+    """A daemon's relationship with a peer: a BGP session, a gossip member, a lease."""
+
+    daemon: str
+    protocol: str
+    # The name of the peer's machine, or "" if it is not one of the cluster's.
+    peer: str
+    address: str
+    up: bool
+    # The protocol's own word, such as "Established" or "suspect".
+    state: str
+    # The last error, or "".
+    error: str
+    # The timer that decides what happens next, such as "BGP hold timer", or "".
+    timer: str
+    expires_in_s: float
+    # The time since the last message from the peer.
+    silent_for_s: float
+
+
+class Mismatch(TypedDict):
+    """Something that a daemon wants in the kernel, and that is missing or different there."""
+
+    daemon: str
+    # "device", "address", "route", "neighbour", "fdb", "rules" or "sysctl".
+    kind: str
+    # The device, prefix, address, chain or sysctl.
+    subject: str
+    # The other machine whose traffic it concerns, or "".
+    peer: str
+    wanted: str
+    # "" if it is missing.
+    found: str
+    # A command on the node that repairs it.
+    repair: str
+
+
+class Blocked(TypedDict):
+    """Traffic that a daemon needs, and that this node's firewall would drop or reject."""
+
+    # Such as "BGP" or "flannel's VXLAN".
+    purpose: str
+    protocol: str
+    port: int
+    # "in", "out" or "forward".
+    direction: str
+    # The other machines that are affected; empty if all of them are.
+    peers: list[str]
+    rule: str
+    # A command on the node that removes the rule.
+    repair: str
+
+
+class NodeState(TypedDict):
+    """A node or client at one moment."""
+
+    name: str
+    # The root namespace is first.
+    namespaces: list[NamespaceState]
+    # The state of each unit, as ``systemctl`` shows it.
+    daemons: dict[str, str]
+    sessions: list[Session]
+    mismatches: list[Mismatch]
+    blocked: list[Blocked]

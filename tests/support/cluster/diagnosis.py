@@ -1,0 +1,53 @@
+"""The scene in which the tests of ``trace`` and ``diagnose`` make their faults."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.emulator.cluster.diagnosis.gather import gather
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+
+
+def pod(name: str, node: str, image: str, app: str = "", **container: Any) -> dict[str, Any]:
+    """A pod with the label ``app``, which defaults to its name."""
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app": app or name}},
+        "spec": {"nodeName": node, "containers": [{"name": "main", "image": image, **container}]},
+    }
+
+
+def service(name: str, app: str = "", **spec: Any) -> dict[str, Any]:
+    """A Service on port 80 for the pods with the label ``app``, which defaults to its name."""
+    return {
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": {"name": name},
+        "spec": {"selector": {"app": app or name}, "ports": [{"port": 80}], **spec},
+    }
+
+
+async def set_scene(cluster: Cluster) -> None:
+    """Start the pod ``client`` on node-0, and ``w1`` on node-1 behind the Service ``web``."""
+    client = pod("client", "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
+    for each in (client, pod("w1", "node-1", "nginx", "web"), service("web")):
+        await cluster.apply(each)
+    for name in ("pod/client", "pod/w1", "service/web"):
+        await cluster.wait(name)
+
+
+async def sh(cluster: Cluster, where: str, script: str) -> str:
+    """Run a script that must succeed on a node or in a pod, and return its output."""
+    done = await cluster.exec(where, "sh", "-ec", script)
+    assert done.exit_code == 0, done.stderr
+    return done.stdout
+
+
+async def evidence_of(cluster: Cluster) -> Evidence:
+    """Collect what ``diagnose`` reads."""
+    machines = cluster._machines
+    return await gather(cluster._api.client, await machines.status(), machines.transport)
