@@ -87,4 +87,5 @@ def _as_json(traced: Traced) -> str:
     """``{"probe", "steps", "answer"}``; each step also names its pod, "" outside of pods."""
     shown = {key: value for key, value in traced.probe.items() if key != "token"}
     steps = [{**step, "pod": traced.pods.get(step["netns"], "")} for step in traced.steps]
-    return json.dumps({"probe": shown, "steps": steps, "answer": traced.answer}, indent=2)
+    result = {"probe": shown, "steps": steps, "answer": traced.answer}
+    return json.dumps({**result, "cause": traced.cause, "remedy": traced.remedy}, indent=2)

@@ -40,7 +40,8 @@ class Trace:
 
     ``delivered`` is True if the target sent the expected response.  ``hops`` lists each ``Hop`` in
     order.  ``reason`` describes the response, or why there was none.  ``text``, which ``str()``
-    also returns, is the output of ``podwire trace``.
+    also returns, is the output of ``podwire trace``.  ``cause`` names the root cause of a failure
+    or a degradation, and ``remedy`` how to repair it; both are ``""`` if the target is healthy.
     """
 
     # Whether the target answered as it does when all is well.
@@ -49,6 +50,8 @@ class Trace:
     # The answer, or why there was none.
     reason: str
     text: str = field(repr=False)
+    cause: str = ""
+    remedy: str = ""
 
     def __str__(self) -> str:
         return self.text
@@ -66,7 +69,10 @@ class Trace:
             else:
                 hops.append(Hop(step["node"], traced.pods.get(step["netns"], ""), (text,)))
             place = here
-        return cls(bool(traced.answer["ok"]), tuple(hops), traced.result, traced.text())
+        delivered = bool(traced.answer["ok"])
+        return cls(
+            delivered, tuple(hops), traced.result, traced.text(), traced.cause, traced.remedy
+        )
 
 
 class CapturedPacket(NamedTuple):

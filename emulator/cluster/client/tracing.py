@@ -22,6 +22,10 @@ from podwire.emulator.cluster.client.trace_causes import (
     silent_machine,
 )
 from podwire.emulator.cluster.client.trace_text import last_seen, render
+from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Client, Destination
+from podwire.emulator.cluster.diagnosis.core.causes import explain
+from podwire.emulator.cluster.diagnosis.core.exchanges import exchange_of
+from podwire.emulator.cluster.diagnosis.gather import gather
 from podwire.emulator.cluster.faults.targets import laptop_hint
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.node_messages import ProbeOutcome
@@ -86,6 +90,9 @@ class Traced(NamedTuple):
     hidden_comments: str
     # Programs that fail and machines that are slow, on purpose.
     faults: tuple[str, ...] = ()
+    # Both are "" if the target is healthy.
+    cause: str = ""
+    remedy: str = ""
 
     def text(self, *, verbose: bool = False) -> str:
         """All steps for a person to read, and the result in the last line."""
@@ -137,7 +144,24 @@ async def trace(
             for node in machines_of(status)
             if node["name"] not in silent
         }
-        return await _follow(client, status, ends, names, nodes, silent, injector, udp, timeout_s)
+        traced = await _follow(client, status, ends, names, nodes, silent, injector, udp, timeout_s)
+    evidence = await gather(api, status, transport)
+    begin, end = ends
+    exchange = exchange_of("connect", traced.probe, traced.answer, traced.steps)
+    pod = "" if begin.label in nodes else await find_pod(client, source, namespace)
+    destination = Destination(end.label, end.ip, end.port, exchange.protocol)
+    for kind, key in (("Pod", "podIP"), ("Service", "clusterIP")):
+        for each in evidence.all(kind):
+            if end.ip in (each["spec"].get(key), each.get("status", {}).get(key)):
+                meta = each["metadata"]
+                if not each["spec"].get("hostNetwork"):
+                    destination = destination._replace(
+                        kind=kind, name=meta["name"], namespace=meta["namespace"]
+                    )
+    attempt = Attempt(Client(*begin, pod, namespace), destination, None, (exchange,))
+    if finding := explain(attempt, evidence):
+        return traced._replace(cause=finding.cause, remedy=finding.remedy)
+    return traced._replace(cause=traced.answer["cause"])
 
 
 class _NoApi:
