@@ -17,6 +17,7 @@ from podwire.exports import lazy
 
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
+    from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
     from podwire.emulator.net.addr import Addr, Prefix
@@ -72,11 +73,13 @@ __all__ = [
     "CapturedPacket",
     "Cluster",
     "Completed",
+    "Depth",
     "Event",
     "Fault",
     "FaultAdded",
     "FaultRemoved",
     "FaultRetargeted",
+    "Finding",
     "Hop",
     "Impairment",
     "Incident",
@@ -102,6 +105,7 @@ __all__ = [
     "State",
     "StateChanged",
     "StreamHandler",
+    "Subject",
     "SyncCluster",
     "Target",
     "Timetable",
@@ -113,6 +117,7 @@ __all__ = [
 
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
+    "emulator.cluster.diagnosis.core.finding": "Depth Finding Subject",
     "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",
     "emulator.net.addr": "Addr Prefix",

@@ -70,6 +70,7 @@ SUBCOMMANDS: Final = {
     "join": "run a host program in the network of a pod or node",
     "run": "run a host program as a pod",
     "trace": "send one probe packet and show every hop it takes",
+    "diagnose": "list the problems of a cluster's network, the most likely root cause first",
     "capture": "capture the packets of an interface to a pcapng file",
     "cut": "partition nodes, clients or pods, or drop a percentage of their packets",
     "impair": "add latency, loss, a rate limit or other impairments to a link",

@@ -7,6 +7,8 @@ import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.diagnosis.core.causes import diagnose
+from podwire.emulator.cluster.diagnosis.gather import gather
 from podwire.emulator.cluster.faults.injector import check_impairment, ineffective_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import block, check_text, fault, python_remedies
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
     from contextlib import AbstractAsyncContextManager
 
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.testing.observed import CapturedPacket
@@ -44,6 +47,15 @@ class ClusterFaults(ClusterObjects):
             check_text("trace", name, "pass one name")
         with python_remedies():
             return Trace.of(await self._machines.trace(api, namespace, source, target, udp))
+
+    async def diagnose(self) -> list[Finding]:
+        """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.
+
+        No packet is sent: the findings are derived from the API's objects and from the state of
+        each node's kernel and daemons.  The list is empty for a healthy cluster.
+        """
+        machines = self._machines
+        return diagnose(await gather(self._api.client, await machines.status(), machines.transport))
 
     @block
     def capture(

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager, AbstractContextManager
     from pathlib import Path
 
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
     from podwire.emulator.net.topology import Topology
@@ -294,6 +295,10 @@ class SyncCluster:
     ) -> Trace:
         """Send one probe packet and return its ``Trace``; see ``Cluster.trace``."""
         return self._do(self._cluster.trace(source, target, udp=udp, namespace=namespace))
+
+    def diagnose(self) -> list[Finding]:
+        """Return the cluster's problems, the most likely cause first; see ``Cluster.diagnose``."""
+        return self._do(self._cluster.diagnose())
 
     def capture(
         self, where: str, interface: str = "eth0", *, namespace: str = "default"

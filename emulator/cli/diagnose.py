@@ -1,0 +1,44 @@
+"""podwire diagnose: list the problems of a cluster, the most likely root cause first."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
+from podwire.emulator.cluster.diagnosis.core import report
+from podwire.emulator.cluster.diagnosis.core.causes import diagnose
+from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.kube.client.config import KubeConfig
+from podwire.emulator.kube.client.rest import RestClient
+
+if TYPE_CHECKING:
+    import argparse
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_name_option(parser)
+    parser.add_argument(
+        "-o",
+        "--output",
+        choices=("text", "json"),
+        default="text",
+        help="output format (default: text)",
+    )
+
+
+def run(args: argparse.Namespace) -> int:
+    return run_async(_run(args))
+
+
+async def _run(args: argparse.Namespace) -> int:
+    status = await fetch_status(args)
+    config = KubeConfig.from_file(status["kubeconfig"])
+    async with RestClient(config, user_agent="podwire-diagnose") as api:
+        evidence = await gather(api, status)
+    findings = diagnose(evidence)
+    if args.output == "json":
+        print(json.dumps(report.as_json(findings, evidence), indent=2))
+    else:
+        print(report.as_text(findings, evidence))
+    return 1 if findings else 0
