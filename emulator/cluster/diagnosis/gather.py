@@ -30,7 +30,10 @@ RESOURCES: Final = (
     resource.NODES,
     resource.NAMESPACES,
     resource.DEPLOYMENTS,
+    resource.DAEMONSETS,
+    resource.STATEFULSETS,
     resource.INGRESSES,
+    resource.INGRESSCLASSES,
     resource.NETWORKPOLICIES,
     resource.EVENTS,
 )

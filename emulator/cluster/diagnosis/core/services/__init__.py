@@ -1,0 +1,1 @@
+"""Explains failures of Services, their pods, kube-proxy and Ingresses."""
