@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
+    from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.aio.stack import StackNetwork
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
@@ -155,6 +156,11 @@ class Network:
     def control_plane(self) -> ControlPlaneNetwork:
         """Create the part of the network that runs in the control plane."""
         return ControlPlaneNetwork()
+
+    @classmethod
+    def custom_resources(cls) -> Sequence[Resource]:
+        """Return the custom resources that ``podwire trace`` and ``podwire diagnose`` read."""
+        return ()
 
     def system_pod(self) -> SystemPod | None:
         """Describe the DaemonSet that runs ``units`` with ``systemPods: true``; None for none."""

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.addr import Prefix
 
 _MILLISECONDS: Final = re.compile(r"([0-9]{1,5})ms")
@@ -175,6 +176,19 @@ class Calico(Network):
         from podwire.agents.calico.parts.control_plane import CalicoControlPlane
 
         return CalicoControlPlane()
+
+    @classmethod
+    def custom_resources(cls) -> Sequence[Resource]:
+        """Its policies, and the sets that they select."""
+        from podwire.agents.calico.resources.crds import GROUP, VERSION
+        from podwire.agents.calico.resources.kinds import KINDS
+        from podwire.emulator.kube.client.resource import Resource
+
+        names = ("NetworkPolicy", "GlobalNetworkPolicy", "NetworkSet", "GlobalNetworkSet")
+        return [
+            Resource(GROUP, VERSION, KINDS[name].plural, name, KINDS[name].namespaced)
+            for name in names
+        ]
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet calico-node."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents.cni.portmap import WithHostPorts
@@ -76,6 +77,11 @@ class Services:
             names = (KUBELET, KUBE_PROXY, *names)
         self.units = {name: self.faults.programs.unit(name) for name in names}
         uplink.links.on_change.append(self._report_annotations)
+
+    @cached_property
+    def enforces_policies(self) -> bool:
+        """Whether the pod network enforces NetworkPolicies."""
+        return self._config.pod_network.control_plane().enforces_policies
 
     async def run(self) -> None:
         """Run the uplink and the daemons until cancelled; report readiness once all are ready."""

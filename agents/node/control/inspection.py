@@ -17,6 +17,7 @@ def inspect(name: str, kernel: Kernel, services: Services) -> NodeState:
     others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
     return {
         "name": name,
+        "enforces_policies": services.enforces_policies,
         "namespaces": [namespace_state(ns) for ns in (kernel.root, *others)],
         "daemons": {unit.name: unit.state for unit in services.units.values()},
         "sessions": [],

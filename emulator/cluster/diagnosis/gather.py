@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import check_node, machines_of
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
+from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
 
@@ -21,8 +25,10 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import NodeState
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
-    from podwire.emulator.kube.client.rest import RestClient
+    from podwire.emulator.kube.client.rest import ObjectList, RestClient
 
+LOG_LINES: Final = 30
+LOG_TIMEOUT_S: Final = 2.0
 RESOURCES: Final = (
     resource.PODS,
     resource.SERVICES,
@@ -32,6 +38,8 @@ RESOURCES: Final = (
     resource.DEPLOYMENTS,
     resource.DAEMONSETS,
     resource.STATEFULSETS,
+    resource.CRONJOBS,
+    resource.SERVICEACCOUNTS,
     resource.INGRESSES,
     resource.INGRESSCLASSES,
     resource.NETWORKPOLICIES,
@@ -55,6 +63,7 @@ async def gather(
         topology=Topology.from_json(status["topology"]) if "topology" in status else Topology(),
         objects=objects,
         api_error=api_error,
+        dns_logs=await _dns_logs(api, objects.get("Pod", ())),
         nodes={name: state for name, state in named if not isinstance(state, str)},
         silent={name: state for name, state in named if isinstance(state, str)},
     )
@@ -67,11 +76,41 @@ async def _objects(
     # An API server that hangs would delay the result by a minute.
     if fault := status["controlplane"].get("fault"):
         return {}, ProcessFault(fault, "controlplane").with_remedy()
+    custom = networks.find(status["network"]).custom_resources() if status["network"] else ()
     try:
-        lists = await asyncio.gather(*(api.list(each) for each in RESOURCES))
+        lists = await asyncio.gather(
+            *(api.list(each) for each in RESOURCES),
+            api.list(resource.CONFIGMAPS, "kube-system"),
+            *(_list_if_defined(api, each) for each in custom),
+        )
     except (PodwireError, OSError) as error:
         return {}, str(error)
-    return {each.kind: found.items for each, found in zip(RESOURCES, lists, strict=True)}, ""
+    kinds = [each.kind for each in (*RESOURCES, resource.CONFIGMAPS)]
+    kinds += [f"{each.kind}.{each.group}" for each in custom]
+    return {kind: found.items for kind, found in zip(kinds, lists, strict=True) if found}, ""
+
+
+async def _list_if_defined(api: RestClient, custom: resource.Resource) -> ObjectList | None:
+    try:
+        return await api.list(custom)
+    except ApiError:
+        return None
+
+
+async def _dns_logs(api: RestClient, pods: Sequence[Object]) -> dict[str, str]:
+    """Return the ends of the logs of the DNS pods that are not ready."""
+    logs = {}
+    for pod in pods:
+        meta, containers = pod["metadata"], pod.get("status", {}).get("containerStatuses", ())
+        is_dns = (meta.get("labels") or {}).get("k8s-app") == "kube-dns"
+        if is_dns and not all(each["ready"] for each in containers):
+            path = resource.PODS.path(meta["namespace"], meta["name"], "log")
+            with contextlib.suppress(PodwireError, OSError):
+                async with asyncio.timeout(LOG_TIMEOUT_S):
+                    response = await api.raw("GET", path, params={"tailLines": str(LOG_LINES)})
+                if response.status == HTTPStatus.OK:
+                    logs[meta["name"]] = response.body.decode(errors="replace")
+    return logs
 
 
 async def _inspect(machine: ComponentStatus, transport: Connector) -> NodeState | str:

@@ -142,3 +142,5 @@ class NodeState(TypedDict):
     sessions: list[Session]
     mismatches: list[Mismatch]
     blocked: list[Blocked]
+    # Whether its pod network enforces NetworkPolicies.
+    enforces_policies: bool

@@ -41,6 +41,8 @@ class Evidence:
     api_error: str = ""
     nodes: Mapping[str, NodeState] = field(default_factory=dict)
     silent: Mapping[str, str] = field(default_factory=dict)
+    # The last lines of the log of each DNS pod that is not ready, by its name.
+    dns_logs: Mapping[str, str] = field(default_factory=dict)
 
     def all(self, kind: str) -> Sequence[Object]:
         """Return the objects of a kind, in all namespaces."""
