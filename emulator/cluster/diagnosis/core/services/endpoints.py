@@ -169,7 +169,7 @@ def _nearest(selector: Object, pod: Object) -> tuple[int, Object]:
         elif key in labels:
             score += 2 if similar(value, [labels[key]]) else 0
         elif same_value:
-            key = similar(key, same_value) or same_value[0]  # noqa: PLW2901
+            key = similar(key, same_value) or same_value[0]
             score += 2
         else:
             continue
