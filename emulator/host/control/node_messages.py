@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple, NotRequired, TypedDict, final
+from typing import TYPE_CHECKING, NamedTuple, NotRequired, TypedDict, final
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.steps import ChosenRoute, Header, MatchedRule
 
 
 class NodeStatus(TypedDict):
@@ -147,6 +150,29 @@ class Step(TypedDict):
     detail: str
     packet: str
     ttl: int
+    # sent, transmit, receive, queue, conntrack, rule, dnat, snat, ip-rule, route, neigh, fdb,
+    # encap, decap, deliver or drop.
+    event: str
+    # "request", "reply", or "error" for an ICMP error.
+    direction: str
+    # The probe's own header after the step, also while it is in a tunnel.
+    header: Header
+    # The tunnel's header.
+    outer: Header | None
+    # The packet that an ICMP error is about.
+    quoted: Header | None
+    # The device that acts or is chosen; for rules and most drops, the one it arrived on.
+    device: str
+    # The ``DropReason`` of a drop.
+    reason: str
+    # The neighbour or the far end of a tunnel, and the MAC address that was looked up or found.
+    next_hop: str
+    mac: str
+    # The MTU that a dropped packet exceeds.
+    mtu: int
+    # The rule that matched, or that dropped the packet.
+    rule: MatchedRule | None
+    route: ChosenRoute | None
 
 
 class PodReport(TypedDict):

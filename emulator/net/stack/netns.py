@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.records import AddrInfo, FdbInfo, LinkInfo, NeighInfo
     from podwire.emulator.net.stack.timers import Timer
+    from podwire.emulator.net.steps import Facts
 
 # Lookups ignore expired connections; freeing them more often than this gains nothing.
 MIN_SWEEP_S = 1.0
@@ -282,7 +283,9 @@ class NetNs(Lookups):
         if tracer is not None and packet.trace is None:
             packet.trace = tracer.match(packet.data)
             if packet.trace is not None:
-                packet.trace.step(self.name, "device", "locally generated", packet)
+                packet.trace.step(
+                    self.name, "device", "locally generated", packet, {"event": "sent"}
+                )
         return self.ip.output_packet(packet)
 
     def poke(self) -> None:
@@ -318,7 +321,7 @@ class NetNs(Lookups):
         where = "" if self is self.kernel.root else f" of namespace {self.name}"
         self.kernel.on_table_full(f"{table}{where}", f"{table}{where} is full: {detail}")
 
-    def count_drop(self, drop: Drop, carrier: Packet | Skb | None) -> Drop:
+    def count_drop(self, drop: Drop, carrier: Packet | Skb | None, device: str = "") -> Drop:
         """Count a drop and note it in the packet's trace; returns it."""
         counter = self.drops[drop.reason]
         counter.packets += 1
@@ -336,7 +339,8 @@ class NetNs(Lookups):
                     return drop
                 packet = packet.as_packet()
             detail = f"{drop.reason}: {drop.detail}" if drop.detail else str(drop.reason)
-            carrier.trace.step(self.name, "drop", detail, packet)
+            facts: Facts = {"reason": str(drop.reason), "device": device, "mtu": drop.mtu}
+            carrier.trace.step(self.name, "drop", detail, packet, facts)
         return drop
 
 

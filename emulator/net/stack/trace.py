@@ -6,11 +6,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from podwire.emulator.net.addr import format_mac
 from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
+from podwire.emulator.net.stack.trace_headers import header_of, is_error, layers
 from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, sleeve, tcp, udp, vxlan
 from podwire.emulator.net.wire.describe import VXLAN_PORTS, describe_packet
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.steps import ChosenRoute, Facts, Header, MatchedRule
 
 # Steps of one trace: a probe and its replies through ten nodes are some hundreds.
 MAX_STEPS: Final = 4096
@@ -18,6 +20,13 @@ MAX_STEPS: Final = 4096
 MAX_DEPTH: Final = 3
 # Shortest UDP payload token: a shorter one matches other packets.
 MIN_TOKEN: Final = 8
+# The direction of the packets whose flags tell it.
+_DIRECTIONS: Final = {
+    "S": "request",
+    "S.": "reply",
+    "echo request": "request",
+    "echo reply": "reply",
+}
 
 
 class TraceStep(NamedTuple):
@@ -30,12 +39,27 @@ class TraceStep(NamedTuple):
     detail: str
     packet: str  # the packet as tcpdump would print it at this point
     ttl: int  # of the outermost IPv4 header at this point
+    # The structured fields; the control protocol's ``Step`` describes them.
+    event: str
+    direction: str
+    header: Header
+    outer: Header | None
+    quoted: Header | None
+    device: str
+    reason: str
+    next_hop: str
+    mac: str
+    mtu: int
+    rule: MatchedRule | None
+    route: ChosenRoute | None
 
 
 class Trace(Protocol):
     """Collects the steps of a probe; a packet that is not traced carries None."""
 
-    def step(self, netns: str, stage: str, detail: str, packet: Packet) -> None: ...
+    def step(
+        self, netns: str, stage: str, detail: str, packet: Packet, facts: Facts | None = None
+    ) -> None: ...
 
 
 class TraceFilter(NamedTuple):
@@ -121,12 +145,16 @@ class TraceBuffer:
         self._wanted = wanted
         self.steps: list[TraceStep] = []
         self.lost = 0
+        # The sources of the requests seen so far; a packet to one of them is a reply.
+        self._sources: set[tuple[str, int]] = set()
 
     def match(self, data: bytes) -> TraceBuffer | None:
         """The trace for a packet that enters this node; None if it does not match."""
         return self if self._wanted.matches(data) else None
 
-    def step(self, netns: str, stage: str, detail: str, packet: Packet) -> None:
+    def step(
+        self, netns: str, stage: str, detail: str, packet: Packet, facts: Facts | None = None
+    ) -> None:
         """Record a step; beyond MAX_STEPS they are only counted."""
         if len(self.steps) >= MAX_STEPS:
             self.lost += 1
@@ -137,9 +165,45 @@ class TraceBuffer:
         if carried is not None:
             ends = f"{format_mac(carried.source)} > {format_mac(carried.destination)}"
             text += f", weave {ends}: {describe_packet(carried.frame[ethernet.HEADER_LEN :])}"
+        inner, outer = layers(packet, b"" if carried is None else carried.frame)
+        header = header_of(inner)
+        quoted = inner.quoted() if is_error(inner) else None
+        known: Facts = facts or {}
+        rule = known.get("rule")
+        if stage == "drop" and self.steps and self.steps[-1].detail in detail:
+            rule = self.steps[-1].rule
         self.steps.append(
-            TraceStep(kernel.clock(), kernel.hostname, netns, stage, detail, text, packet.ttl)
+            TraceStep(
+                at=kernel.clock(),
+                node=kernel.hostname,
+                netns=netns,
+                stage=stage,
+                detail=detail,
+                packet=text,
+                ttl=packet.ttl,
+                event=known.get("event", stage),
+                direction=self._direction(header) if quoted is None else "error",
+                header=header,
+                outer=outer,
+                quoted=None if quoted is None else header_of(layers(quoted, b"")[0]),
+                device=known.get("device") or packet.in_dev,
+                reason=known.get("reason", ""),
+                next_hop=known.get("next_hop", ""),
+                mac=known.get("mac", ""),
+                mtu=known.get("mtu", 0),
+                rule=rule,
+                route=known.get("route"),
+            )
         )
+
+    def _direction(self, header: Header) -> str:
+        direction = _DIRECTIONS.get(header["flags"])
+        if direction is None:
+            is_reply = "R" in header["flags"] or (header["dst"], header["dport"]) in self._sources
+            direction = "reply" if is_reply else "request"
+        if direction == "request":
+            self._sources.add((header["src"], header["sport"]))
+        return direction
 
     def take(self) -> list[TraceStep]:
         """Return and forget the steps."""

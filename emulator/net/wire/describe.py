@@ -71,9 +71,14 @@ def describe_packet(data: bytes, *, depth: int = 0) -> str:
 _PROTO_NAMES: Final = {1: "icmp", tcp.PROTO: "tcp", udp.PROTO: "udp"}
 
 
+def flag_letters(flags: int) -> str:
+    """Return TCP's flags as tcpdump prints them."""
+    return "".join(letter for bit, letter in _FLAG_LETTERS if flags & bit) or "none"
+
+
 def _tcp(src: str, dst: str, packet: ipv4.Ipv4) -> str:
     segment = tcp.Tcp.parse(packet.payload, packet.src, packet.dst, verify=False)
-    letters = "".join(letter for bit, letter in _FLAG_LETTERS if segment.flags & bit) or "none"
+    letters = flag_letters(segment.flags)
     size = len(segment.payload)
     text = f"IP {src}.{segment.sport} > {dst}.{segment.dport}: Flags [{letters}]"
     if size or segment.flags & (tcp.SYN | tcp.FIN | tcp.RST):

@@ -57,7 +57,7 @@ class Steps:
     def __init__(self) -> None:
         self.seen: list[str] = []
 
-    def step(self, netns: str, stage: str, detail: str, packet: Packet) -> None:
+    def step(self, netns: str, stage: str, detail: str, packet: Packet, _: object = None) -> None:
         self.seen.append(detail)
 
 

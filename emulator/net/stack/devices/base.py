@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar, Final
 
+from podwire.emulator.net.addr import format_mac
 from podwire.emulator.net.stack.packet import Counter, Drop, DropReason
 from podwire.emulator.net.stack.records import LinkInfo
 from podwire.emulator.net.wire.ethernet import ETHERTYPE_ARP, ETHERTYPE_IPV4, HEADER_LEN
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.qdisc import TransmitQueue
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.skb import Skb
+    from podwire.emulator.net.steps import Facts
 
     Tap = Callable[[bytes, bool], None]
 
@@ -153,7 +155,12 @@ class Device:
         if self.taps:
             self._tap(skb, True)
         if skb.trace is not None:
-            self.trace(skb, "device", f"{self.name} transmits")
+            self.trace(
+                skb,
+                "device",
+                f"{self.name} transmits",
+                {"event": "transmit", "mac": format_mac(skb.dst) if self.ethernet else ""},
+            )
         drop = self._xmit(skb)
         if drop is not None:
             self._count_tx_drop(skb, drop)
@@ -171,7 +178,9 @@ class Device:
         """Take a frame that arrived."""
         if not self.up:
             self.rx_dropped += 1
-            self.ns.count_drop(Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down"), skb)
+            self.ns.count_drop(
+                Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down"), skb, self.name
+            )
             return
         length = len(skb.data) + self.rx_header
         self.rx.packets += 1
@@ -183,7 +192,7 @@ class Device:
         if self.taps:
             self._tap(skb, False)
         if skb.trace is not None:
-            self.trace(skb, "device", f"{self.name} receives")
+            self.trace(skb, "device", f"{self.name} receives", {"event": "receive"})
         master = self.master
         if master is not None:
             master.receive_from_port(self, skb)
@@ -195,7 +204,9 @@ class Device:
         dst = skb.dst
         if dst != self.mac and not dst[0] & 1 and self.ethernet:
             self.ns.count_drop(
-                Drop(DropReason.NOT_FOR_US, f"dev {self.name}: addressed to another MAC"), skb
+                Drop(DropReason.NOT_FOR_US, f"dev {self.name}: addressed to another MAC"),
+                skb,
+                self.name,
             )
             return
         if skb.ethertype == ETHERTYPE_IPV4:
@@ -208,7 +219,7 @@ class Device:
 
     def _count_tx_drop(self, skb: Skb, drop: Drop) -> Drop:
         self.tx_dropped += 1
-        self.ns.count_drop(drop, skb)
+        self.ns.count_drop(drop, skb, self.name)
         return drop
 
     def _tap(self, skb: Skb, outbound: bool) -> None:
@@ -216,10 +227,10 @@ class Device:
         for tap in self.taps:
             tap(frame, outbound)
 
-    def trace(self, skb: Skb, stage: str, detail: str) -> None:
+    def trace(self, skb: Skb, stage: str, detail: str, facts: Facts) -> None:
         """Record a step of a traced frame."""
         if skb.trace is not None and skb.ethertype == ETHERTYPE_IPV4:
-            skb.trace.step(self.ns.name, stage, detail, skb.as_packet(self.name))
+            skb.trace.step(self.ns.name, stage, detail, skb.as_packet(self.name), facts)
 
     def __repr__(self) -> str:
         return f"<{self.kind} {self.name} in {self.ns.name}>"

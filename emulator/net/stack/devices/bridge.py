@@ -111,7 +111,9 @@ class Bridge(Device):
     def receive_from_port(self, port: Device, skb: Skb) -> None:
         """br_handle_frame: learn the source, run netfilter, then forward or pass up."""
         if not self.up:
-            self.ns.count_drop(Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down"), skb)
+            self.ns.count_drop(
+                Drop(DropReason.DEVICE_DOWN, f"dev {self.name} is down"), skb, self.name
+            )
             return
         self.fdb.learn(skb, port=port)
         called = skb.ethertype == ETHERTYPE_IPV4 and self.ns.sysctl.get(CALL_IPTABLES)
@@ -180,15 +182,25 @@ class Bridge(Device):
             if self.promisc and port is not None:
                 self._tap(skb, False)
             if skb.trace is not None:
-                self.trace(skb, "fdb", f"{self.name}: {dst.hex(':')} is behind {out.name}")
+                self.trace(
+                    skb,
+                    "fdb",
+                    f"{self.name}: {dst.hex(':')} is behind {out.name}",
+                    {"device": out.name, "mac": dst.hex(":")},
+                )
             if self._may_send(port, out):
                 self._send(port, out, skb)
             else:
                 detail = f"{self.name}: the port {out.name} is down or has hairpin mode off"
-                self.ns.count_drop(Drop(DropReason.FDB_MISS, detail), skb)
+                self.ns.count_drop(Drop(DropReason.FDB_MISS, detail), skb, self.name)
             return
         if skb.trace is not None:
-            self.trace(skb, "fdb", f"{self.name}: {dst.hex(':')} is unknown, flooded")
+            self.trace(
+                skb,
+                "fdb",
+                f"{self.name}: {dst.hex(':')} is unknown, flooded",
+                {"mac": dst.hex(":")},
+            )
         self._flood(port, skb)
 
     def _pass_up(self, skb: Skb) -> None:
@@ -202,7 +214,7 @@ class Bridge(Device):
         if self.taps:
             self._tap(skb, False)
         if skb.trace is not None:
-            self.trace(skb, "device", f"{self.name} receives")
+            self.trace(skb, "device", f"{self.name} receives", {"event": "receive"})
         if not skb.dst[0] & 1:
             skb.dst = self.mac
         self.deliver(skb)
@@ -257,7 +269,7 @@ class Bridge(Device):
                 return
             # is_skb_forwardable: no ICMP error, as a bridge is not a router.
             detail = f"{len(skb.data)} bytes, {out.name} has mtu {out.mtu}"
-            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb)
+            self.ns.count_drop(Drop(DropReason.TOO_BIG, detail), skb, self.name)
             return
         out.transmit(skb)
 

@@ -100,11 +100,13 @@ class TransmitQueue:
             effect = qdisc.link.impairment.describe()
             effect = "loses all packets" if qdisc.link.impairment.loss == 100 else effect
             detail = f"qdisc {qdisc.kind} on {device.name} {effect or 'is full'}"
-            device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb)
+            device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb, device.name)
         for at, data in departures:
             if skb.trace is not None:
                 held = f"holds the packet for {(at - now) * 1000:.0f} ms"
-                device.trace(skb, "device", f"qdisc {qdisc.kind} on {device.name} {held}")
+                device.trace(
+                    skb, "device", f"qdisc {qdisc.kind} on {device.name} {held}", {"event": "queue"}
+                )
             size = len(data) + overhead
             qdisc.backlog.add(1, size)
             if at > now and isinstance(qdisc.link, TokenBucket):
@@ -122,7 +124,7 @@ class TransmitQueue:
             device.transmit(skb, True)
         else:
             detail = f"qdisc {qdisc.kind} on {device.name} was deleted"
-            device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb)
+            device.ns.count_drop(Drop(DropReason.QDISC_DROP, detail), skb, device.name)
 
 
 def _queue_ipv6(device: Device, qdisc: Qdisc, size: int, deliver: Callable[[], None]) -> None:

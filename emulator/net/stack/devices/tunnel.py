@@ -18,6 +18,7 @@ from podwire.emulator.net.wire.ethernet import ETHERTYPE_IPV4
 
 if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.steps import Facts
 
 # udp_flow_src_port with no range given takes net.ipv4.ip_local_port_range.
 DEFAULT_SOURCE_PORTS: Final = (32768, 60999)
@@ -133,7 +134,9 @@ class Vxlan(Device):
     def _send_to(self, skb: Skb, remote: int) -> Drop | None:
         if skb.trace is not None:
             detail = f"{self.name}: {format_mac(skb.dst)} is at {format_ip(remote)}"
-            self.trace(skb, "fdb", detail)
+            self.trace(
+                skb, "fdb", detail, {"mac": format_mac(skb.dst), "next_hop": format_ip(remote)}
+            )
         ns = self.link_ns
         src = self.local or ns.source_address(remote)
         if src is None:
@@ -158,7 +161,8 @@ class Vxlan(Device):
         packet.mark, packet.flow, packet.trace = skb.mark, skb.flow, skb.trace
         if skb.trace is not None:
             detail = f"{self.name}: vni {self.vni} to {format_ip(remote)} port {self.port}"
-            skb.trace.step(self.ns.name, "encap", detail, packet)
+            facts: Facts = {"device": self.name, "next_hop": format_ip(remote)}
+            skb.trace.step(self.ns.name, "encap", detail, packet, facts)
         return _send_outer(self, packet)
 
     def receive_encapsulated(self, packet: Packet, frame: bytes) -> None:
@@ -174,7 +178,7 @@ class Vxlan(Device):
             self.fdb.learn(skb, dst=packet.src)
         if skb.trace is not None:
             detail = f"{self.name}: vni {self.vni} from {format_ip(packet.src)}"
-            self.trace(skb, "decap", detail)
+            self.trace(skb, "decap", detail, {"next_hop": format_ip(packet.src)})
         # A loop instead of a recursion (gro_cells_receive): a datagram may have a thousand nested
         # in it.
         self.ns.kernel.backlog(self, skb)
@@ -241,7 +245,8 @@ class Ipip(Device):
             flow.tunnel = self
         if skb.trace is not None:
             detail = f"{self.name}: IP in IP to {format_ip(far)}"
-            skb.trace.step(self.ns.name, "encap", detail, packet)
+            facts: Facts = {"device": self.name, "next_hop": format_ip(far)}
+            skb.trace.step(self.ns.name, "encap", detail, packet, facts)
         return _send_outer(self, packet)
 
     def receive_encapsulated(self, packet: Packet) -> Drop | None:
@@ -262,6 +267,7 @@ class Ipip(Device):
         skb = Skb(b"", b"", ETHERTYPE_IPV4, inner, gso_size=packet.gso_size)
         skb.mark, skb.flow, skb.trace = packet.mark, packet.flow, packet.trace
         if skb.trace is not None:
-            self.trace(skb, "decap", f"{self.name}: from {format_ip(packet.src)}")
+            far = format_ip(packet.src)
+            self.trace(skb, "decap", f"{self.name}: from {far}", {"next_hop": far})
         self.ns.kernel.backlog(self, skb)
         return None

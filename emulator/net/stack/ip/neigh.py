@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Packet
     from podwire.emulator.net.stack.timers import Timer
+    from podwire.emulator.net.steps import Facts
 
 # Entries of a namespace that are not permanent, unless gc_thresh3 is changed.
 MAX_ENTRIES: Final = ROOT_ONLY[GC_THRESH3]
@@ -102,7 +103,9 @@ class NeighbourTable:
             assert entry.mac is not None
             if packet.trace is not None:
                 detail = f"{format_ip(nexthop)} dev {dev.name} lladdr {format_mac(entry.mac)} "
-                packet.trace.step(self._ns.name, "neigh", detail + entry.state, packet)
+                facts: Facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
+                facts["mac"] = format_mac(entry.mac)
+                packet.trace.step(self._ns.name, "neigh", detail + entry.state, packet, facts)
             return dev.transmit(Skb.of(packet, entry.mac, dev.mac))
         if flow is not None:
             flow.cacheable = False
@@ -111,7 +114,8 @@ class NeighbourTable:
             detail = f"{format_ip(nexthop)} dev {dev.name} INCOMPLETE: waiting for an ARP reply"
             if reason := dev.broken_link(nexthop):
                 detail += f", {reason}"
-            packet.trace.step(self._ns.name, "neigh", detail, packet)
+            facts = {"device": dev.name, "next_hop": format_ip(nexthop)}
+            packet.trace.step(self._ns.name, "neigh", detail, packet, facts)
         limit = self._ns.neigh_sysctl("unres_qlen", dev.name)
         while entry.queue and len(entry.queue) >= limit:
             lost = entry.queue.pop(0)

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.base import Device
     from podwire.emulator.net.stack.ip.family import Family
     from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.steps import Facts
 
 # Route types that reject packets: the drop reason, and the ICMP error when forwarding.
 REJECTING_ROUTES: Final = {
@@ -155,7 +156,9 @@ class IpPath(ABC):
             return drop
         if route is not None and route.type in (RouteType.LOCAL, RouteType.BROADCAST):
             if packet.trace is not None:
-                packet.trace.step(ns.name, "route", f"{format_ip(dst)} is {route.type}", packet)
+                packet.trace.step(
+                    ns.name, "route", f"{format_ip(dst)} is {route.type}", packet, _facts(route)
+                )
             return self._deliver(dev, packet)
         if not ns.forwards(dev.name):
             sysctl = self.family.forwarding_sysctl.rpartition(".")[2]
@@ -171,7 +174,9 @@ class IpPath(ABC):
         ns = self._ns
         route, rule = ns.routing_policy().decide(packet.dst, packet.src, iif, "", packet.mark)
         if packet.trace is not None and rule is not None:
-            packet.trace.step(ns.name, "route", f"rule {rule.pref}: {rule.text()}", packet)
+            packet.trace.step(
+                ns.name, "route", f"rule {rule.pref}: {rule.text()}", packet, {"event": "ip-rule"}
+            )
         return route
 
     def _validate_source(self, dev: Device, packet: Packet, route: Route | None) -> Drop | None:
@@ -263,7 +268,9 @@ class IpPath(ABC):
         if route.type in REJECTING_ROUTES:
             return self._rejection(packet, route)
         if packet.trace is not None:
-            packet.trace.step(ns.name, "route", ns.route_text(route, packet.dst), packet)
+            packet.trace.step(
+                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(route)
+            )
         if packet.ttl <= 1:
             return Drop(
                 DropReason.TTL_EXPIRED,
@@ -392,7 +399,9 @@ class IpPath(ABC):
             assert route is not None
             out = self._out_device(route)
         if packet.trace is not None:
-            packet.trace.step(ns.name, "route", ns.route_text(route, packet.dst), packet)
+            packet.trace.step(
+                ns.name, "route", ns.route_text(route, packet.dst), packet, _facts(route)
+            )
         if route.type is RouteType.LOCAL:
             return self._loop_back(out, packet)
         mtu = min(route.mtu or out.mtu, ns.path_mtu(packet.dst) or out.mtu)
@@ -439,3 +448,18 @@ class IpPath(ABC):
         skb = Skb.of(packet, lo.mac, lo.mac)
         skb.packet = packet
         return lo.transmit(skb)
+
+
+def _facts(route: Route) -> Facts:
+    """Describe a route for a trace."""
+    return {
+        "device": route.dev,
+        "route": {
+            "dst": f"{format_ip(route.dst.network)}/{route.dst.length}",
+            "via": "" if route.gateway is None else format_ip(route.gateway),
+            "device": route.dev,
+            "type": str(route.type),
+            "table": route.table,
+            "protocol": route.protocol,
+        },
+    }

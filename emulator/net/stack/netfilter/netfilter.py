@@ -200,7 +200,8 @@ class Netfilter(PacketFilter):
         ):
             packet.flow.cacheable = False
         if packet.trace is not None:
-            packet.trace.step(self.netns, "hook", f"conntrack {self._describe(packet)}", packet)
+            detail = f"conntrack {self._describe(packet)}"
+            packet.trace.step(self.netns, "hook", detail, packet, {"event": "conntrack"})
 
     @staticmethod
     def _one_way(connection: Connection, reply: bool) -> bool:
@@ -253,7 +254,9 @@ class Netfilter(PacketFilter):
         drop = self.nat.apply(packet, source=source)
         if packet.data != before:
             detail = f"{_HOOK_NAMES[hook]} {describe_nat(before, packet, source=source)}"
-            packet.trace.step(self.netns, "nat", detail, packet)
+            packet.trace.step(
+                self.netns, "nat", detail, packet, {"event": "snat" if source else "dnat"}
+            )
         return drop
 
     def owner_of(self, packet: Packet) -> tuple[int, int] | None:

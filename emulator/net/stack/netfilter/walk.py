@@ -16,8 +16,9 @@ from podwire.emulator.net.stack.netfilter.extension import (
     Predicate,
     Verdict,
 )
-from podwire.emulator.net.stack.netfilter.matches.fields import device_matches
+from podwire.emulator.net.stack.netfilter.matches.fields import CommentMatch, device_matches
 from podwire.emulator.net.stack.netfilter.matches.transport import TcpMatch, UdpMatch
+from podwire.emulator.net.stack.netfilter.rules import RuleSpec
 from podwire.emulator.net.stack.packet import Drop, DropReason, Packet
 from podwire.emulator.net.wire import ipv4
 
@@ -31,9 +32,9 @@ if TYPE_CHECKING:
         Change,
         NetworkTest,
         Rule,
-        RuleSpec,
         Table,
     )
+    from podwire.emulator.net.steps import Facts
 
 # Below this many rules a plain walk is faster than the index.
 INDEX_MIN_RULES = 8
@@ -181,7 +182,8 @@ class Walker:
                 return None
             detail = f"{table.name} {chain.name} policy DROP"
             if packet.trace is not None:
-                packet.trace.step(self._netns, "hook", detail, packet)
+                policy = _facts(table.name, chain.name, 0, RuleSpec(jump="DROP"), {})
+                packet.trace.step(self._netns, "hook", detail, packet, policy)
             return Drop(DropReason.NETFILTER_DROP, detail)
         return verdict if isinstance(verdict, Drop) else None
 
@@ -204,7 +206,10 @@ class Walker:
                 if flow is not None:
                     flow.counters.append(counter)
                 if packet.trace is not None:
-                    packet.trace.step(self._netns, "hook", compiled.text(entry, notes), packet)
+                    number = compiled.rules.index(entry) + 1
+                    facts = _facts(table.name, chain.name, number, entry.rule.spec, notes)
+                    text = compiled.text(entry, notes)
+                    packet.trace.step(self._netns, "hook", text, packet, facts)
                 if packet.nf_trace:
                     place = f"rule:{compiled.rules.index(entry) + 1}"
                     self._log(table, chain, place, packet, in_dev, out_dev)
@@ -240,6 +245,25 @@ class Walker:
     ) -> None:
         prefix = f"TRACE: {table.name}:{chain.name}:{place} "
         self._env.log_packet(prefix, packet, in_dev, out_dev, WARNING, _TRACE_FLAGS)
+
+
+def _facts(table: str, chain: str, number: int, spec: RuleSpec, notes: Mapping[str, str]) -> Facts:
+    """Describe a rule for a trace."""
+    comments = [each.text for each in spec.matches if isinstance(each, CommentMatch)]
+    return {
+        "event": "rule",
+        "rule": {
+            "tool": "iptables",
+            "table": table,
+            "chain": chain,
+            "number": number,
+            "text": spec.save(),
+            "comment": "; ".join(comments),
+            "note": notes.get(f"{table} {chain}", ""),
+            "verdict": spec.jump,
+            "jumps": bool(spec.next_chain),
+        },
+    }
 
 
 def compile_chain(chain: Chain, table: Table, env: RuleEnvironment) -> CompiledChain:

@@ -542,7 +542,9 @@ def test_a_trace_shows_rules_state_and_translation() -> None:
     steps: list[tuple[str, str, str]] = []
 
     class Recorder:
-        def step(self, netns: str, stage: str, detail: str, packet: Packet) -> None:
+        def step(
+            self, netns: str, stage: str, detail: str, packet: Packet, _: object = None
+        ) -> None:
             steps.append((netns, stage, detail))
 
     node = Node()

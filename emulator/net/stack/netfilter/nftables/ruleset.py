@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netfilter.extension import RuleEnvironment, Verdict
     from podwire.emulator.net.stack.netfilter.nftables.statements import Outcome, Rule
     from podwire.emulator.net.stack.netfilter.nftables.tables import Chain, Table, TableChange
+    from podwire.emulator.net.steps import Facts
 
 # Priorities by the names that nft has for them (NF_IP_PRI_NAT_DST, _FILTER and _NAT_SRC).
 DSTNAT: Final = -100
@@ -109,7 +110,8 @@ class Ruleset:
                 continue
             if packet.trace is not None:
                 text = _text(at.table, name, number, rule, outcome)
-                packet.trace.step(self._netns, "hook", text, packet)
+                facts = _facts(at.table, name, number, rule, outcome)
+                packet.trace.step(self._netns, "hook", text, packet, facts)
             if outcome is Control.RETURN:
                 return None
             if isinstance(outcome, Go):
@@ -125,6 +127,30 @@ class Ruleset:
             elif outcome is not None:
                 return outcome
         return None
+
+
+def _facts(table: Table, chain: str, number: int, rule: Rule, outcome: Outcome) -> Facts:
+    """Describe a rule for a trace, with the verdict that iptables would have."""
+    if isinstance(outcome, Go):
+        verdict = outcome.chain
+    elif isinstance(outcome, Drop):
+        verdict = "DROP" if outcome.icmp is None else "REJECT"
+    else:
+        verdict = rule.statements[-1].save().split()[0].upper() if outcome is not None else ""
+    return {
+        "event": "rule",
+        "rule": {
+            "tool": "nftables",
+            "table": table.name,
+            "chain": chain,
+            "number": number,
+            "text": rule.save(),
+            "comment": rule.comment,
+            "note": "",
+            "verdict": verdict,
+            "jumps": isinstance(outcome, Go),
+        },
+    }
 
 
 def _text(table: Table, chain: str, number: int, rule: Rule, outcome: Outcome) -> str:

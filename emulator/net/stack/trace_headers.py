@@ -1,0 +1,89 @@
+"""Reads the headers of a traced packet, also inside tunnels and ICMP errors."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
+from podwire.emulator.net.wire import ethernet, icmpv4, ipv4, tcp, udp, vxlan
+from podwire.emulator.net.wire.describe import VXLAN_PORTS, flag_letters
+
+if TYPE_CHECKING:
+    from podwire.emulator.net.steps import Header
+
+_PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp", IPIP: "ipip"}
+_MESSAGES: Final = {
+    icmpv4.ECHO_REQUEST: "echo request",
+    icmpv4.ECHO_REPLY: "echo reply",
+    icmpv4.TIME_EXCEEDED: "time exceeded",
+}
+_UNREACHABLE: Final = {
+    icmpv4.NET: "net unreachable",
+    icmpv4.HOST: "host unreachable",
+    icmpv4.PROTOCOL: "protocol unreachable",
+    icmpv4.PORT: "port unreachable",
+    icmpv4.FRAG_NEEDED: "fragmentation needed",
+    icmpv4.NET_PROHIBITED: "net prohibited",
+    icmpv4.HOST_PROHIBITED: "host prohibited",
+    icmpv4.ADMIN_PROHIBITED: "admin prohibited",
+}
+
+
+def layers(packet: Packet, mesh_frame: bytes) -> tuple[Packet, Header | None]:
+    """Return the packet inside a tunnel and the outer header, or the packet itself and None.
+
+    ``mesh_frame`` is the probe's frame if the packet carries it between Weave peers.
+    """
+    body = packet.data[packet.header_len :]
+    inner, tunnel, vni = b"", "", 0
+    if mesh_frame:
+        inner, tunnel = mesh_frame[ethernet.HEADER_LEN :], "sleeve"
+    elif packet.proto == IPIP and not packet.frag & ipv4.OFFSET_MASK:
+        inner, tunnel = body, "ipip"
+    elif packet.proto == UDP and packet.dport in VXLAN_PORTS:
+        datagram = body[udp.HEADER_LEN :]
+        inner, tunnel = datagram[vxlan.HEADER_LEN + ethernet.HEADER_LEN :], "vxlan"
+        vni = vxlan.vni_of(datagram) if inner else 0
+    if not ipv4.has_header(inner):
+        return packet, None
+    outer = header_of(packet)
+    outer["tunnel"], outer["vni"] = tunnel, vni
+    return Packet(inner), outer
+
+
+def is_error(packet: Packet) -> bool:
+    """Whether the packet is an ICMP error."""
+    return _has(packet, ICMP, icmpv4.HEADER_LEN) and _icmp(packet)[0] in icmpv4.ERROR_TYPES
+
+
+def header_of(packet: Packet) -> Header:
+    """Return the outermost header of a packet."""
+    flags = ""
+    if _has(packet, TCP, tcp.HEADER_LEN):
+        flags = flag_letters(tcp.flags_of(packet.data, packet.header_len))
+    elif _has(packet, ICMP, icmpv4.HEADER_LEN):
+        kind, code = _icmp(packet)
+        name = _UNREACHABLE.get(code) if kind == icmpv4.UNREACHABLE else _MESSAGES.get(kind)
+        flags = name or f"type {kind} code {code}"
+    return {
+        "protocol": _PROTOCOLS.get(packet.proto, str(packet.proto)),
+        "src": format_ip(packet.src),
+        "dst": format_ip(packet.dst),
+        "sport": packet.sport,
+        "dport": packet.dport,
+        "flags": flags,
+        "length": ipv4.total_length(packet.data),
+        "ttl": packet.ttl,
+        "tunnel": "",
+        "vni": 0,
+    }
+
+
+def _has(packet: Packet, proto: int, length: int) -> bool:
+    is_first = not packet.frag & ipv4.OFFSET_MASK
+    return packet.proto == proto and is_first and packet.payload_len >= length
+
+
+def _icmp(packet: Packet) -> tuple[int, int]:
+    return icmpv4.type_and_code(packet.data, packet.header_len)

@@ -1,0 +1,65 @@
+"""The structured fields of a traced packet's steps; plain data that is also JSON."""
+
+from __future__ import annotations
+
+from typing import TypedDict
+
+
+class Header(TypedDict):
+    """The IP and transport header of a packet."""
+
+    # "tcp", "udp", "icmp", "ipip", or the protocol's number.
+    protocol: str
+    src: str
+    dst: str
+    sport: int
+    dport: int
+    # TCP's flags as tcpdump prints them, such as "S.", or the ICMP message, such as "echo request".
+    flags: str
+    length: int
+    ttl: int
+    # "vxlan", "ipip" or "sleeve" for the outer header of a tunnel, otherwise "".
+    tunnel: str
+    vni: int
+
+
+class MatchedRule(TypedDict):
+    """A packet filter rule that matched; ``number`` is 0 for the policy of a chain."""
+
+    # "iptables" or "nftables".
+    tool: str
+    table: str
+    chain: str
+    number: int
+    # As iptables-save or nft prints it, without the chain.
+    text: str
+    comment: str
+    # The description of the chain by the program that created it.
+    note: str
+    # The target, such as DROP, REJECT, ACCEPT or DNAT, or the chain to which it jumps.
+    verdict: str
+    jumps: bool
+
+
+class ChosenRoute(TypedDict):
+    """The route that a packet took; ``dst`` is a prefix, and ``via`` is "" without a gateway."""
+
+    dst: str
+    via: str
+    device: str
+    type: str
+    table: str
+    protocol: str
+
+
+class Facts(TypedDict, total=False):
+    """What the code that records a step knows about it; see ``Step`` for the fields."""
+
+    event: str
+    device: str
+    reason: str
+    next_hop: str
+    mac: str
+    mtu: int
+    rule: MatchedRule
+    route: ChosenRoute
