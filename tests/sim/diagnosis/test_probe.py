@@ -16,5 +16,5 @@ if TYPE_CHECKING:
 async def test_a_failure_has_a_cause(podwire_cluster: Cluster) -> None:
     await set_scene(podwire_cluster)
     healthy = await podwire_cluster.trace("client", "web:80")
-    assert (healthy.delivered, healthy.cause, healthy.remedy) == (True, "", "")
+    assert (healthy.delivered, healthy.cause, healthy.remedy) == (True, "", ""), healthy.text
     assert "81" in (await podwire_cluster.trace("client", "web:81")).cause
