@@ -36,8 +36,9 @@ async def set_scene(cluster: Cluster) -> None:
     client = pod("client", "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
     for each in (client, pod("w1", "node-1", "nginx", "web"), service("web")):
         await cluster.apply(each)
-    for name in ("pod/client", "pod/w1", "service/web"):
+    for name in ("pod/client", "pod/w1"):
         await cluster.wait(name)
+    await cluster.wait("service/web", "served")
 
 
 async def sh(cluster: Cluster, where: str, script: str) -> str:
