@@ -25,6 +25,8 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from podwire.emulator.net.steps import MatchedRule
+
     Step = Mapping[str, Any]
 
 # Steps that change the packet.  The changed packet is printed after them; for other steps, the
@@ -180,6 +182,13 @@ def _line(step: Step, previous: Step | None, *, verbose: bool, hidden_comments: 
         reason, _, text = detail.partition(": ")
         detail = f"{reason}, by this rule" if text.startswith(previous["detail"]) else detail
     return f"{stage:>11}  {detail}"
+
+
+def comments(rule: MatchedRule, hidden_comments: str) -> str:
+    """Return the comments of a rule as the end of a line, except those that match the pattern."""
+    texts = rule["comment"].split("; ")
+    shown = [text for text in texts if text and not re.fullmatch(hidden_comments, text)]
+    return f"  # {'; '.join(shown)}" if shown else ""
 
 
 def _short_rule(spec: str, note: str, hidden_comments: str) -> str:

@@ -1,0 +1,83 @@
+"""The text of ``podwire trace``: a heading, the short path, and the result, cause and remedy."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.client import trace_text
+from podwire.emulator.cluster.diagnosis.core.path import duration, short_path
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
+    from podwire.emulator.cluster.diagnosis.core.path import Stage
+
+_PROTOCOLS: Final = {"tcp": "TCP", "udp": "UDP", "icmp": "ping"}
+# Longer names do not widen the column of the other lines.
+_MAX_PLACE_WIDTH: Final = 24
+
+
+def render(
+    attempt: Attempt,
+    pods: Mapping[str, str],
+    *,
+    result: str,
+    cause: str = "",
+    remedy: str = "",
+    notes: Sequence[str] = (),
+    verbose: bool = False,
+    hidden_comments: str = "",
+) -> str:
+    """Return the text of a trace, without a final newline.
+
+    ``pods`` has the names of pods by their network namespaces.  ``notes`` are shown above the
+    result.  Rules' comments that match the regular expression ``hidden_comments`` are omitted.
+    """
+    client, target = attempt.client, attempt.destination
+    blocks = [[f"{client.label} → {target.label} ({_PROTOCOLS[target.protocol]})"]]
+    if verbose:
+        for each in attempt.exchanges:
+            port = f":{each.port}" if each.port else ""
+            title = f"== {each.purpose}, {each.protocol.upper()} {each.address}{port}: {each.text}"
+            steps = trace_text.render(each.steps, pods, verbose=True)
+            blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
+    blocks.append([*_lines(short_path(attempt, pods), hidden_comments)])
+    ending = {"Result": result + _measurements(attempt), "Cause": cause, "Remedy": remedy}
+    blocks.append([f"Note:   {note}" for note in notes])
+    blocks.append([f"{name + ':':<7} {text}" for name, text in ending.items() if text])
+    return "\n\n".join("\n".join(block) for block in blocks if block)
+
+
+def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
+    places = ["" if _is_between(each) else _place(each) for each in stages]
+    width = min(max(map(len, places), default=0), _MAX_PLACE_WIDTH)
+    kinds = max((len(each["kind"]) for each in stages), default=0)
+    for stage, place in zip(stages, places, strict=True):
+        mark, rule = "✗" if stage["dropped"] else " ", stage["rule"]
+        comments = trace_text.comments(rule, hidden_comments) if rule and stage["dropped"] else ""
+        yield f"{mark} {stage['kind']:<{kinds}}  {place:<{width}}  {stage['summary']}{comments}"
+
+
+def _is_between(stage: Stage) -> bool:
+    return stage["kind"] == "wire" and not stage["dropped"]
+
+
+def _place(stage: Stage) -> str:
+    return f"{stage['node']}/{stage['pod']}" if stage["pod"] else stage["node"]
+
+
+def _measurements(attempt: Attempt) -> str:
+    """Return the latency, the endpoints and the loss in parentheses, or ""."""
+    connects = [each for each in attempt.exchanges if each.purpose == "connect"]
+    times = [each.round_trip_s for each in connects if each.round_trip_s is not None]
+    tried = {each.endpoint for each in connects if each.endpoint}
+    failed = {each.endpoint for each in connects if each.endpoint and each.failed}
+    parts = [f"round trip {duration(max(times))}"] if times else []
+    if len(tried) > 1:
+        parts.append(f"{len(tried - failed)} of {len(tried)} endpoints respond")
+    elif tried - failed - {each.address for each in connects}:
+        parts.append("1 endpoint")
+    if 0 < attempt.lost < attempt.sent:
+        parts.append(f"{attempt.lost} of {attempt.sent} probes lost")
+    return f" ({', '.join(parts)})" if parts else ""
