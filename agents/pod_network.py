@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.units.unit import Unit
     from podwire.emulator.base.clock import Clock
     from podwire.emulator.cluster.spec.fields import Fields
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.kube.client.config import KubeConfig
     from podwire.emulator.kube.client.resource import Resource
@@ -359,6 +360,13 @@ class NodeNetwork:
     def detours(self) -> Mapping[str, str]:
         """Map each node that is not directly reachable to the node that forwards its packets."""
         return {}
+
+    def wants(self) -> Sequence[Wants]:
+        """Return what each daemon wants in the kernel, and its sessions, for ``podwire diagnose``.
+
+        This must change nothing.  A daemon that has stopped declares what it last knew.
+        """
+        return ()
 
     def status(self) -> dict[str, Any]:
         """Return the state of the network on this node, for ``podwire status -o json``."""

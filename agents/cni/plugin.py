@@ -54,6 +54,15 @@ class _Delegated(NamedTuple):
     ipam: HostLocal
 
 
+class BridgePort(NamedTuple):
+    """The node's end of a running pod's link."""
+
+    veth: str
+    address: AddressConf
+    conf: BridgeConf
+    bridge_mac: str
+
+
 class NodeCni:
     """CNI on one node.
 
@@ -79,6 +88,8 @@ class NodeCni:
         self._bridge = BridgePlugin(kernel, behavior=behavior, rng=rng)
         self._delegated: _Delegated | None = None
         self._had_subnet_file = False
+        # By container ID.
+        self.ports: dict[str, BridgePort] = {}
         path, text = conf or default_conf(legacy=behavior.has_legacy_config)
         file = self._path(path)
         self._conf_dir = str(file.parent)
@@ -129,10 +140,13 @@ class NodeCni:
                 os.unlink(saved)
             raise
         self._cache(conf, container_id, ifname, netns, result)
+        on_node, veth, _ = result.interfaces
+        self.ports[container_id] = BridgePort(veth.name, address, bridge, on_node.mac)
         return result
 
     def delete(self, container_id: str, netns: str, *, ifname: str = "eth0") -> None:
         """Undo ``add``; missing parts are no error, as the specification requires."""
+        self.ports.pop(container_id, None)
         saved = self._saved_path(container_id)
         if not os.path.exists(saved):
             return

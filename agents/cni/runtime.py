@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.cni.pod import PodLike
     from podwire.agents.cni.result import CniResult
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -41,6 +42,12 @@ class SandboxNetwork:
     async def collect(self, live: Collection[str]) -> tuple[str, ...]:
         """See ``NodeCni.collect``."""
         return self._cni.collect(live)
+
+    def wants(self) -> Wants:
+        """The bridge and the ports of the running pods, for ``NodeNetwork.wants``."""
+        from podwire.agents.cni.wants import bridge_wants
+
+        return bridge_wants([*self._cni.ports.values()])
 
 
 def bridged_pods(

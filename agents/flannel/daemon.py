@@ -17,7 +17,7 @@ import datetime
 import logging
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeVar
 
 from podwire.agents.flannel.core.backend import (
     backend_mtu,
@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
 
+    from podwire.agents.flannel.core.backend import ExternalInterface
     from podwire.emulator.base.eras import FlannelBehavior
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.aio.stack_servers import ServerNetwork
@@ -83,6 +84,16 @@ class LeaseRevokedError(PodwireError):
     """The lease was deleted, has expired or belongs to another node: get a new one."""
 
 
+class Knowledge(NamedTuple):
+    """What flanneld programs the kernel from; ``lease`` is its own."""
+
+    network: NetworkConfig
+    iface: ExternalInterface
+    lease: Lease
+    others: tuple[Lease, ...]
+    rules: list[RuleSet]
+
+
 @dataclass(frozen=True, slots=True)
 class FlannelConfig:
     """The settings of one flanneld.
@@ -112,6 +123,8 @@ class FlannelConfig:
     reading_nodes: Callable[[], AbstractAsyncContextManager[object]] = contextlib.nullcontext
     # Gets the value of the node's lease when the subnet file is written.
     on_lease: Callable[[LeaseAttrs], None] = lambda attrs: None
+    # Gets a function that returns what this run knows, also after it has ended.
+    on_running: Callable[[Callable[[], Knowledge]], None] = lambda knowledge: None
     # Replaces the backend of the network configuration in etcd.
     backend: BackendConfig | None = None
 
@@ -181,6 +194,8 @@ class _Flanneld:
         self._log.info("Using %s as external address", self._config.node_ip)
         link = desired_link(backend, self._iface)
         self._kernel.apply(link_actions(link, self._kernel.observe_link(backend)))
+        if link is not None:
+            self._kernel.set_up(link.name)
         self._attrs = self._make_attrs()
         self._lease = await self._acquire()
         self._view = LeaseView(self._lease.subnet)
@@ -190,6 +205,7 @@ class _Flanneld:
         self._programmer.program(self._view)
         self._ensure_rules()
         self._write_files()
+        self._config.on_running(self._knowledge)
         self._log.info("Running backend.")
         self._env.ready(f"flannel leased {self._lease.subnet}")
         with single_error():
@@ -197,6 +213,10 @@ class _Flanneld:
                 group.create_task(self._follow_leases(), name="flanneld.watch")
                 group.create_task(self._renew_loop(), name="flanneld.renew")
                 group.create_task(self._resync_loop(), name="flanneld.repair")
+
+    def _knowledge(self) -> Knowledge:
+        others = self._view.leases()
+        return Knowledge(self._network, self._iface, self._lease, others, self._rule_sets())
 
     # Start
 

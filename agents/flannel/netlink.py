@@ -145,6 +145,11 @@ class FlannelKernel:
 
     # Writing
 
+    def set_up(self, name: str) -> None:
+        """Set a device up, as flanneld does at its start."""
+        if not self._ns.link(name).up:
+            self._ns.link_set(name, up=True)
+
     def apply(self, actions: Iterable[Action]) -> None:
         """Perform actions in order; UsageError with the kernel's message if one is rejected."""
         for action in actions:

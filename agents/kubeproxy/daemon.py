@@ -116,6 +116,8 @@ class KubeProxyConfig:
     on_applied: Callable[[int], None] = _ignore
     # The same for Services alone: endpoints may come before the Service that they belong to.
     on_services_applied: Callable[[int], None] = _ignore
+    # Called after each sync with the object that knows the rules.
+    on_programmed: Callable[[Proxier], None] = _ignore
     min_sync_s: float = 0.02
     resync_s: float = 30.0
     # Reaches the API server, in place of the host's network.
@@ -255,6 +257,7 @@ class _KubeProxy:
             try:
                 await self._sync(complete=complete)
                 self._checked = generation if complete else None
+                self._config.on_programmed(self._proxier)
                 self._config.on_applied(newest)
                 self._config.on_services_applied(newest_service)
             except PodwireError as error:

@@ -10,6 +10,7 @@ from podwire.agents.kubeproxy.core.names import (
     CANARY,
     ENDPOINT_PREFIX,
     MARK_MASQ,
+    SERVICE_PREFIXES,
     is_service_chain,
     service_chain,
 )
@@ -17,6 +18,7 @@ from podwire.agents.kubeproxy.core.ruleset import missing_jumps
 from podwire.agents.kubeproxy.core.writer import Writer
 from podwire.agents.kubeproxy.proxier import Proxier
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.net.faults import KUBE_PROXY
 from podwire.emulator.net.stack.netfilter.lazy import ChainSource, EndpointChains
 
 if TYPE_CHECKING:
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.ruleset import Jump, NodeConfig, NodePort
     from podwire.agents.kubeproxy.core.writer import EndpointChain, LazyPort
     from podwire.agents.kubeproxy.proxier import NodeNamespace
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.net.stack.netfilter.rules import Rule, RuleSpec
 
 # The ports of the Services that every cluster has.
@@ -87,6 +90,21 @@ class IptablesProxier(Proxier):
     def node_ports(self) -> tuple[NodePort, ...]:
         """See ``Proxier``."""
         return self._writer.node_ports if self._writer is not None else ()
+
+    def wants(self) -> Wants:
+        """See ``Proxier``."""
+        from podwire.emulator.host.control.wants import WantedChain, Wants, restart_command
+
+        writer, chains = self._writer, []
+        if writer is not None:
+            sizes = writer.common_sizes().items()
+            chains = [WantedChain(table, name, size) for (table, name), size in sizes]
+            chains += [
+                WantedChain(jump.table, jump.source, texts=[jump.specification])
+                for jump in writer.jumps
+            ]
+            chains.append(WantedChain("nat", "KUBE-SVC-*", writer.size, prefixes=SERVICE_PREFIXES))
+        return Wants(KUBE_PROXY, restart_command(KUBE_PROXY), chains=chains)
 
     def _forget(self) -> None:
         self._writer = None

@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING
 from podwire.agents.kubeproxy.core.nftables import new_table
 from podwire.agents.kubeproxy.core.nftables_writer import NftablesWriter
 from podwire.agents.kubeproxy.proxier import Proxier
+from podwire.emulator.host.control.wants import Wants, restart_command
+from podwire.emulator.net.faults import KUBE_PROXY
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -27,6 +29,11 @@ class NftablesProxier(Proxier):
     def node_ports(self) -> tuple[NodePort, ...]:
         """See ``Proxier``."""
         return self._writer.node_ports if self._writer is not None else ()
+
+    def wants(self) -> Wants:
+        """See ``Proxier``."""
+        names = () if self._table is None else (self._table.name,)
+        return Wants(KUBE_PROXY, restart_command(KUBE_PROXY), nftables=names)
 
     def _forget(self) -> None:
         self._writer = None

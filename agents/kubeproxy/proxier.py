@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from podwire.agents.kubeproxy.core.model import Backends, Key, PortId, ServicePort
     from podwire.agents.kubeproxy.core.ruleset import NodeConfig, NodePort
     from podwire.emulator.base.errors import PodwireError
+    from podwire.emulator.host.control.node_state import ProxiedPort
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
 
@@ -64,6 +66,32 @@ class Proxier:
     def node_ports(self) -> tuple[NodePort, ...]:
         """The node ports of services with endpoints, sorted."""
         raise NotImplementedError
+
+    @property
+    def mode(self) -> str:
+        """The kind of rules that it writes."""
+        return self._node.mode
+
+    def wants(self) -> Wants:
+        """The rules that it has written; none while it is writing."""
+        raise NotImplementedError
+
+    def ports(self) -> list[ProxiedPort]:
+        """The service ports that the rules serve."""
+        return [
+            {
+                "service": join_key(port.key.namespace, port.key.service),
+                "protocol": port.protocol,
+                "cluster_ip": port.cluster_ip,
+                "port": port.port,
+                "node_port": port.node_port,
+                "endpoints": [
+                    *backends.plain,
+                    *(text for text, each in backends.others.items() if each.ready),
+                ],
+            }
+            for port, backends in self._wanted.values()
+        ]
 
     def _forget(self) -> None:
         """Rewrite all rules at the next sync."""

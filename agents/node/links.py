@@ -88,6 +88,10 @@ class Links:
                     found[format_ip(ip)] = worst._replace(reason=reason)
         return found
 
+    def name_of(self, ip: int) -> str:
+        """Return the name of the machine with an address; "" if it is not one of the cluster's."""
+        return self._machines.get(ip, "")
+
     def address_of(self, name: str) -> str:
         """A machine's address; "" if it is not known."""
         return next((format_ip(ip) for ip, each in self._machines.items() if each == name), "")

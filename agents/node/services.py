@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable
 
     from podwire.agents.kubelet.daemon import Kubelet
+    from podwire.agents.kubeproxy.proxier import Proxier
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.platform import Platform
     from podwire.agents.node.system_pods.pods import SystemPods
@@ -59,6 +60,9 @@ class Services:
         self._speaker = Speaker(
             config, kernel.root.device(config.machine.nic.name), platform.control
         )
+        self.notices, self.links = env.notices, uplink.links
+        # The last one that has programmed rules.
+        self.proxier: Proxier | None = None
         self.processes = Processes()
         self.pods: NodeNetwork | None = None
         self.kubelet: Kubelet | None = None
@@ -82,6 +86,11 @@ class Services:
     def enforces_policies(self) -> bool:
         """Whether the pod network enforces NetworkPolicies."""
         return self._config.pod_network.control_plane().enforces_policies
+
+    @property
+    def config(self) -> NodeConfig:
+        """The node's settings."""
+        return self._config
 
     async def run(self) -> None:
         """Run the uplink and the daemons until cancelled; report readiness once all are ready."""
@@ -209,6 +218,7 @@ class Services:
             on_node_ports=uplink.host_ports.set_node_ports,
             on_external_ports=uplink.host_ports.set_external_ports,
             on_applied=self.applied.rules_applied,
+            on_programmed=self._set_proxier,
             on_services_applied=self.applied.services.reach,
             servers=uplink.servers,
             network=uplink.network,
@@ -247,6 +257,9 @@ class Services:
             on_created=self._set_kubelet,
             processes=self.processes,
         )
+
+    def _set_proxier(self, proxier: Proxier) -> None:
+        self.proxier = proxier
 
     def _set_kubelet(self, kubelet: Kubelet) -> None:
         self.kubelet = kubelet

@@ -40,8 +40,8 @@ class Notices:
         """For ``logs_routine`` see ``RoleEnv.log_routine``."""
         self.logs_routine = logs_routine
         self._bursts: dict[str, _Burst] = {}
-        # Unreachable server -> since when, on the loop's clock.
-        self._unreachable_since: dict[str, float] = {}
+        # Unreachable server -> since when, on the loop's clock, and why.
+        self._unreachable_since: dict[str, tuple[float, str]] = {}
 
     def log_event(
         self, log: logging.Logger, kind: str, what: object, level: int = logging.INFO
@@ -68,6 +68,10 @@ class Notices:
         elif more > 1:
             burst.log.log(burst.level, "%s: %d more, most recent: %s", kind, more, burst.last)
 
+    def outage(self, server: str) -> tuple[float, str] | None:
+        """Return since when a server has not responded, on the loop's clock, and why; or None."""
+        return self._unreachable_since.get(server)
+
     def server(self, log: logging.Logger, name: str) -> ServerNotices:
         """Return the notices of a server: clients report there whether it answers."""
         return ServerNotices(self._unreachable_since, log, name)
@@ -78,7 +82,9 @@ class ServerNotices:
 
     __slots__ = ("_log", "_name", "_unreachable_since")
 
-    def __init__(self, unreachable_since: dict[str, float], log: logging.Logger, name: str) -> None:
+    def __init__(
+        self, unreachable_since: dict[str, tuple[float, str]], log: logging.Logger, name: str
+    ) -> None:
         self._unreachable_since = unreachable_since
         self._log = log
         self._name = name
@@ -86,15 +92,15 @@ class ServerNotices:
     def unreachable(self, reason: str) -> None:
         """Report a failed connection or a timeout."""
         if self._name not in self._unreachable_since:
-            self._unreachable_since[self._name] = asyncio.get_running_loop().time()
+            self._unreachable_since[self._name] = asyncio.get_running_loop().time(), reason
             self._log.warning("%s is not responding, retrying: %s", self._name, reason)
 
     def answered(self) -> None:
         """Report a response; call it for each one."""
         if self._unreachable_since:
-            since = self._unreachable_since.pop(self._name, None)
-            if since is not None:
-                took_s = asyncio.get_running_loop().time() - since
+            outage = self._unreachable_since.pop(self._name, None)
+            if outage is not None:
+                took_s = asyncio.get_running_loop().time() - outage[0]
                 self._log.info("%s is responding again after %s", self._name, format_time(took_s))
 
 

@@ -19,12 +19,14 @@ from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.flannel.core.config import BackendConfig
     from podwire.agents.flannel.core.lease import LeaseAttrs
+    from podwire.agents.flannel.daemon import Knowledge
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
 
@@ -51,7 +53,7 @@ class FlannelNetwork(NodeNetwork):
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         root = machine.config.root
-        self.plugin = SandboxNetwork(
+        self.plugin = self._pods = SandboxNetwork(
             NodeCni(machine.kernel, root, behavior=machine.config.era.cni, rng=machine.env.rng)
         )
         (root / SUBNET_FILE).parent.mkdir(parents=True, exist_ok=True)
@@ -63,6 +65,7 @@ class FlannelNetwork(NodeNetwork):
         self._annotations: Mapping[str, str] = {}
         self._subnet_file = machine.config.root / SUBNET_FILE
         self._backend: BackendConfig | None = None
+        self._knowledge: Callable[[], Knowledge] | None = None
 
     def configure_pod(self, data: Mapping[str, str]) -> Sequence[str]:
         """Take the backend from net-conf.json."""
@@ -84,6 +87,18 @@ class FlannelNetwork(NodeNetwork):
         # The first lease is reported when the node becomes ready.
         if known and known != self._annotations:
             self._machine.annotations_changed()
+
+    def _note_running(self, knowledge: Callable[[], Knowledge]) -> None:
+        self._knowledge = knowledge
+
+    def wants(self) -> Sequence[Wants]:
+        """Those of flanneld and of the bridge plugin."""
+        from podwire.agents.flannel.parts.wants import flannel_wants
+
+        if self._knowledge is None:
+            return [self._pods.wants()]
+        now = self._machine.env.clock.monotonic()
+        return [flannel_wants(self._knowledge(), now), self._pods.wants()]
 
     def pod_subnets(self) -> Sequence[str]:
         """The subnet that flanneld leased."""
@@ -114,6 +129,7 @@ class FlannelNetwork(NodeNetwork):
             servers=self._machine.servers,
             reading_nodes=self._machine.reading_nodes,
             on_lease=self._note_lease,
+            on_running=self._note_running,
         )
         daemon = functools.partial(self._run_flanneld, flannel)
         await self._machine.supervise(FLANNELD, daemon_env("flannel"), daemon, None)

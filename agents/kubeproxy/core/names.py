@@ -23,7 +23,7 @@ MAX_KNOWN: Final = 256
 ENDPOINT_PREFIX: Final = "KUBE-SEP-"
 
 _BASE32: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"
-_SERVICE_PREFIXES: Final = (
+SERVICE_PREFIXES: Final = (
     "KUBE-SVC-", "KUBE-SVL-", "KUBE-EXT-", "KUBE-FW-", ENDPOINT_PREFIX, "KUBE-XLB-",
 )  # fmt: skip
 
@@ -48,4 +48,4 @@ def endpoint_chain(service_port: str, protocol: str, endpoint: str) -> str:
 
 def is_service_chain(name: str) -> bool:
     """True for a chain that belongs to one service or endpoint."""
-    return name.startswith(_SERVICE_PREFIXES)
+    return name.startswith(SERVICE_PREFIXES)

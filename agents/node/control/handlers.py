@@ -176,7 +176,8 @@ class Handlers:
     async def _inspect(self, call: Call) -> NodeState:
         from podwire.agents.node.control.inspection import inspect
 
-        return inspect(self._config.name, self._kernel, self._services)
+        brief = call.param("brief", bool, False)
+        return inspect(self._config.name, self._kernel, self._services, brief=brief)
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.control.kernel_state import namespace_state
+from podwire.agents.node.control import daemon_state
+from podwire.agents.node.control.kernel_state import brief_state, namespace_state
+from podwire.agents.node.control.mismatches import mismatches
 
 if TYPE_CHECKING:
     from podwire.agents.node.services import Services
@@ -12,15 +14,24 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
 
 
-def inspect(name: str, kernel: Kernel, services: Services) -> NodeState:
-    """Return the state of a node, without changing it."""
+def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = False) -> NodeState:
+    """Return the state of a node, without changing it; see ``NodeClient.inspect``."""
+    wants, name_of = daemon_state.all_wants(services), services.links.name_of
+    sessions = daemon_state.sessions_of(services, wants)
     others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
     return {
         "name": name,
         "enforces_policies": services.enforces_policies,
-        "namespaces": [namespace_state(ns) for ns in (kernel.root, *others)],
+        "namespaces": [brief_state(kernel.root)]
+        if brief
+        else [namespace_state(ns) for ns in (kernel.root, *others)],
         "daemons": {unit.name: unit.state for unit in services.units.values()},
-        "sessions": [],
-        "mismatches": [],
+        "sessions": daemon_state.notable_sessions(sessions) if brief else sessions,
+        "session_counts": daemon_state.count_sessions(sessions),
+        "mismatches": mismatches(kernel.root, wants, name_of),
+        "proxy": daemon_state.proxy_state(services, brief=brief),
+        "subnets": daemon_state.subnets_of(kernel.root, services),
+        "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
+        "detours": {} if services.pods is None else {**services.pods.detours()},
         "blocked": [],
     }

@@ -37,6 +37,19 @@ def namespace_state(ns: NetNs) -> NamespaceState:
     }
 
 
+def brief_state(ns: NetNs) -> NamespaceState:
+    """Return only the devices and drop counters of a namespace."""
+    return {
+        "name": ns.name,
+        "devices": _devices(ns),
+        "routes": [],
+        "neighbours": [],
+        "fdb": [],
+        "listeners": [],
+        "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
+    }
+
+
 def _devices(ns: NetNs) -> list[Device]:
     addresses: dict[str, list[str]] = {}
     for address in ns.addrs():

@@ -76,9 +76,13 @@ class NodeClient(TypedClient):
         """Return the network namespaces, the root namespace first."""
         return cast("list[Namespace]", await self._call(NodeMethod.NETNS))
 
-    async def inspect(self) -> NodeState:
-        """Return what the node's kernel has, and what its daemons want."""
-        return cast("NodeState", await self._call(NodeMethod.INSPECT))
+    async def inspect(self, *, brief: bool = False) -> NodeState:
+        """Return what the node's kernel has, and what its daemons want.
+
+        ``brief`` is for polling: it leaves out the pods' namespaces, the kernel's tables,
+        kube-proxy's ports, and all but 32 healthy sessions of each protocol.
+        """
+        return cast("NodeState", await self._call(NodeMethod.INSPECT, brief=brief))
 
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
         """Return the prefixes of the routes that match each address, most specific first.

@@ -82,6 +82,7 @@ class Session(TypedDict):
     """A daemon's relationship with a peer: a BGP session, a gossip member, a lease."""
 
     daemon: str
+    # "BGP", "BFD", "lease", "gossip", "mesh", "API" or "etcd".
     protocol: str
     # The name of the peer's machine, or "" if it is not one of the cluster's.
     peer: str
@@ -102,7 +103,8 @@ class Mismatch(TypedDict):
     """Something that a daemon wants in the kernel, and that is missing or different there."""
 
     daemon: str
-    # "device", "address", "route", "neighbour", "fdb", "rules" or "sysctl".
+    # "device", "address", "route", "shadow" (a foreign route or ``ip rule`` that overrides a wanted
+    # route), "neighbour", "fdb", "rules" or "sysctl".  What was lost with a device is not listed.
     kind: str
     # The device, prefix, address, chain or sysctl.
     subject: str
@@ -111,8 +113,49 @@ class Mismatch(TypedDict):
     wanted: str
     # "" if it is missing.
     found: str
-    # A command on the node that repairs it.
+    # A command on the node that repairs it; "" if there is none.
     repair: str
+    # What differs of a device: "missing", "down", "mac", "mtu", "master" or "hairpin"; else "".
+    aspect: str
+    # The address of the local pod that it concerns, or "".
+    pod: str
+    # Why the daemon could not install it, or "".
+    reason: str
+
+
+class Tunnel(TypedDict):
+    """How the pod network reaches the pods of some other nodes."""
+
+    # "vxlan", "ipip", "sleeve", or "direct" for routes without encapsulation.
+    kind: str
+    device: str
+    # The UDP port, or 0.
+    port: int
+    peers: list[str]
+
+
+class ProxiedPort(TypedDict):
+    """A Service port as kube-proxy last programmed it."""
+
+    # Such as ``default/web``.
+    service: str
+    # In lower case.
+    protocol: str
+    cluster_ip: str
+    port: int
+    node_port: int
+    # The ready endpoints, as ``address:port``.
+    endpoints: list[str]
+
+
+class ProxyState(TypedDict):
+    """What kube-proxy last programmed, also if it has stopped since."""
+
+    # "iptables" or "nftables"; "" if it has not programmed anything.
+    mode: str
+    # The newest resource version of the Services and EndpointSlices in its rules.
+    version: int
+    ports: list[ProxiedPort]
 
 
 class Blocked(TypedDict):
@@ -140,7 +183,15 @@ class NodeState(TypedDict):
     # The state of each unit, as ``systemctl`` shows it.
     daemons: dict[str, str]
     sessions: list[Session]
+    # By protocol, the numbers of sessions that are up and of all; ``brief`` omits none here.
+    session_counts: dict[str, list[int]]
     mismatches: list[Mismatch]
+    proxy: ProxyState
+    # The ranges from which the node's pods get addresses.
+    subnets: list[str]
+    tunnels: list[Tunnel]
+    # For each node that is not directly reachable, the node that forwards its packets.
+    detours: dict[str, str]
     blocked: list[Blocked]
     # Whether its pod network enforces NetworkPolicies.
     enforces_policies: bool

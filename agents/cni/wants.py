@@ -1,0 +1,54 @@
+"""What the bridge plugin has set up for the running pods."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.host.control.wants import (
+    BRIDGE_FILTERING,
+    FORWARDING,
+    WantedDevice,
+    WantedRoute,
+    Wants,
+    one_command,
+)
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.ip.fib import Route
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.agents.cni.plugin import BridgePort
+
+
+def bridge_wants(ports: Sequence[BridgePort]) -> Wants:
+    """Declare the bridge and its ports; a node without pods needs neither."""
+    if not ports:
+        return Wants("cni")
+    conf, address, mac = ports[-1].conf, ports[-1].address, ports[-1].bridge_mac
+    name = conf.bridge
+    # Pods remember the MAC address of their gateway.
+    create = [f"ip link add {name} address {mac} mtu {conf.mtu} type bridge"]
+    addresses, routes = [], []
+    if conf.is_gateway:
+        addresses = [(address.gateway, address.length)]
+        subnet = Prefix.of(address.gateway, address.length)
+        routes = [WantedRoute(Route(subnet, name, protocol="kernel"))]
+        create.append(f"ip addr add {format_ip(address.gateway)}/{address.length} dev {name}")
+    create.append(f"ip link set {name} up")
+    devices = []
+    for port in ports:
+        bridge, hairpin = port.conf.bridge, port.conf.hairpin
+        devices.append(
+            WantedDevice(
+                port.veth, port.conf.mtu, master=bridge, hairpin=hairpin, pod=port.address.ip
+            )
+        )
+        create.append(f"ip link set {port.veth} master {bridge}")
+        create += [f"brctl hairpin {bridge} {port.veth} on"] * hairpin
+    return Wants(
+        "cni",
+        devices=[WantedDevice(name, addresses=addresses, create=one_command(*create)), *devices],
+        routes=routes,
+        sysctls=[FORWARDING, BRIDGE_FILTERING],
+    )

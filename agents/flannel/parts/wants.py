@@ -1,0 +1,84 @@
+"""What flanneld wants in the kernel, and its leases as sessions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.flannel.core.backend import desired_state
+from podwire.agents.flannel.core.lease import parse_vxlan_data
+from podwire.emulator.host.control.wants import (
+    WantedChain,
+    WantedDevice,
+    WantedRoute,
+    WantedVtep,
+    Wants,
+    restart_command,
+    session,
+)
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.faults import FLANNELD
+from podwire.emulator.net.stack.ip.fib import Route
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.agents.flannel.core.lease import Lease
+    from podwire.agents.flannel.daemon import Knowledge
+    from podwire.emulator.host.control.node_state import Session
+
+
+def flannel_wants(known: Knowledge, now: float) -> Wants:
+    """Declare the state for the leases that flanneld knows; ``now`` is on its monotonic clock."""
+    network, own = known.network, known.lease
+    state, _ = desired_state(
+        network.backend, known.iface, own.subnet, known.others, network.network
+    )
+    routes = []
+    for lease in known.others:
+        via, peer = state.routes.get(lease.subnet), lease.attrs.public_ip
+        if via is not None:
+            routes.append(
+                WantedRoute(Route(lease.subnet, via.dev, via.via, onlink=via.onlink), peer)
+            )
+        elif lease.subnet.network in network.network:
+            route = Route(lease.subnet, gateway=peer)
+            routes.append(WantedRoute(route, peer, problem=_why_ignored(known, lease)))
+    devices, vteps = [], []
+    if (link := state.link) is not None:
+        mac = parse_vxlan_data(own.attrs.backend_data).vtep_mac
+        devices = [WantedDevice(link.name, link.mtu, mac, [(own.subnet.network, 32)])]
+        vteps = [WantedVtep(link.name, ip, mac, state.fdb[mac]) for ip, mac in state.neighs.items()]
+    return Wants(
+        FLANNELD,
+        restart_command(FLANNELD),
+        devices,
+        routes,
+        vteps,
+        chains=[*_chains(known)],
+        sessions=[_session(lease, now) for lease in (own, *known.others)],
+    )
+
+
+def _why_ignored(known: Knowledge, lease: Lease) -> str:
+    backend, theirs = known.network.backend.type, lease.attrs.backend_type
+    if theirs != backend:
+        return f"its lease is for the backend {theirs or 'none'}, not {backend}"
+    if backend == "host-gw" and lease.attrs.public_ip not in known.iface.link:
+        address = format_ip(lease.attrs.public_ip)
+        return f"host-gw cannot cross a router, and {address} is outside {known.iface.link}"
+    return "its lease is invalid"
+
+
+def _chains(known: Knowledge) -> Iterator[WantedChain]:
+    for rules in known.rules:
+        if rules.chain:
+            yield WantedChain(rules.table, rules.chain, len(rules.rules))
+        for chain, text in rules.jumps:
+            yield WantedChain(rules.table, chain, texts=[text])
+
+
+def _session(lease: Lease, now: float) -> Session:
+    # Only a node's own lease has a known expiry.
+    timer = ("", 0.0) if lease.expires_at is None else ("subnet lease", lease.expires_at - now)
+    address = format_ip(lease.attrs.public_ip)
+    return session(FLANNELD, "lease", address, f"holds {lease.subnet}", up=True, timer=timer)

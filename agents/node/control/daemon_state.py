@@ -1,0 +1,132 @@
+"""Collects what a node's daemons want and know, for ``NodeState``."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.notices import API_SERVER, ETCD
+from podwire.emulator.host.control.wants import WantedDevice, Wants, session
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.faults import KUBELET
+from podwire.emulator.net.stack.ip.fib import RouteType
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from podwire.agents.node.services import Services
+    from podwire.emulator.host.control.node_state import ProxyState, Session, Tunnel
+    from podwire.emulator.net.stack.netns import NetNs
+
+# Of each protocol, a brief state has at most this many sessions that are up and quiet.
+MAX_BRIEF_SESSIONS: Final = 32
+# A peer that is up has missed a keepalive when it has been silent for this part of its timer.
+_OVERDUE: Final = 0.4
+
+
+def all_wants(services: Services) -> list[Wants]:
+    """Return the declarations of the machine itself, its pod network and kube-proxy."""
+    nic = WantedDevice(services.config.machine.nic.name)
+    found = [Wants("node", devices=[nic], sessions=_server_sessions(services))]
+    if services.pods is not None:
+        found += services.pods.wants()
+    if services.proxier is not None:
+        found.append(services.proxier.wants())
+    return found
+
+
+def _server_sessions(services: Services) -> list[Session]:
+    config, now = services.config, asyncio.get_running_loop().time()
+    servers = {}
+    if config.has_kubelet and config.runs_kubernetes:
+        servers["controlplane"] = (KUBELET, "API", API_SERVER)
+    if config.has_kubelet and not config.pod_network.discovers_nodes:
+        servers["etcd"] = (next(iter(config.pod_network.units), "node"), "etcd", ETCD)
+    found = []
+    for relay in config.relays:
+        if relay.name in servers:
+            daemon, protocol, name = servers.pop(relay.name)
+            outage = services.notices.outage(name)
+            since, error = outage or (now, "")
+            found.append(
+                session(
+                    daemon,
+                    protocol,
+                    format_ip(relay.ip),
+                    "unreachable" if outage else "connected",
+                    up=outage is None,
+                    peer=relay.name,
+                    error=error,
+                    silent_for_s=now - since,
+                )
+            )
+    return found
+
+
+def sessions_of(services: Services, wants: Sequence[Wants]) -> list[Session]:
+    """Return the sessions of the daemons that run, with the names of their peers."""
+    stopped = {name for name, unit in services.units.items() if unit.gate.is_dead}
+    found = [each for one in wants for each in one.sessions if each["daemon"] not in stopped]
+    for each in found:
+        each["peer"] = each["peer"] or services.links.name_of(parse_ip(each["address"]))
+    return found
+
+
+def count_sessions(sessions: Sequence[Session]) -> dict[str, list[int]]:
+    """Return the numbers of sessions that are up and of all sessions, by protocol."""
+    counts: dict[str, list[int]] = {}
+    for each in sessions:
+        count = counts.setdefault(each["protocol"], [0, 0])
+        count[0] += each["up"]
+        count[1] += 1
+    return counts
+
+
+def notable_sessions(sessions: Sequence[Session]) -> list[Session]:
+    """Leave out the healthy sessions beyond ``MAX_BRIEF_SESSIONS``."""
+    healthy: dict[str, int] = {}
+    kept = []
+    for each in sessions:
+        silent_s = each["silent_for_s"]
+        if each["up"] and silent_s <= _OVERDUE * (silent_s + each["expires_in_s"]):
+            count = healthy[each["protocol"]] = healthy.get(each["protocol"], 0) + 1
+            if count > MAX_BRIEF_SESSIONS:
+                continue
+        kept.append(each)
+    return kept
+
+
+def tunnels_of(ns: NetNs, wants: Sequence[Wants], name_of: Callable[[int], str]) -> list[Tunnel]:
+    """Group the nodes to which daemons want routes by device."""
+    peers: dict[str, dict[str, None]] = {}
+    for one in wants:
+        for route, peer, _, problem in one.routes:
+            if peer and not problem and (name := name_of(peer)):
+                peers.setdefault(route.dev, {})[name] = None
+    found = [tunnel for one in wants for tunnel in one.tunnels]
+    for device, names in peers.items():
+        if device in ns.devices:
+            link = ns.link(device)
+            kind = link.kind if link.kind in ("vxlan", "ipip") else "direct"
+            found.append({"kind": kind, "device": device, "port": link.port, "peers": [*names]})
+    return found
+
+
+def subnets_of(ns: NetNs, services: Services) -> list[str]:
+    """Return the ranges of the node's pods; see ``NodeNetwork.pod_subnets``."""
+    declared = () if services.pods is None else services.pods.pod_subnets()
+    if declared is not None:
+        return [*declared]
+    pods = services.config.pod_network.pod_cidr
+    blackholes = (route.dst for route in ns.main if route.type is RouteType.BLACKHOLE)
+    return [str(dst) for dst in blackholes if dst.network in pods]
+
+
+def proxy_state(services: Services, *, brief: bool) -> ProxyState:
+    """Return what kube-proxy last programmed."""
+    proxier = services.proxier
+    return {
+        "mode": "" if proxier is None else proxier.mode,
+        "version": max(services.applied.rules.reached, 0),
+        "ports": [] if proxier is None or brief else proxier.ports(),
+    }

@@ -1,0 +1,161 @@
+"""Compares what daemons want with a network namespace, which it only reads."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.control.route_mismatches import Difference, route_differences
+from podwire.emulator.host.control.wants import one_command
+from podwire.emulator.net.addr import format_ip, format_mac
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from podwire.emulator.host.control.node_state import Mismatch
+    from podwire.emulator.host.control.wants import WantedChain, WantedDevice, Wants
+    from podwire.emulator.net.stack.netns import NetNs
+
+MAX_NAMED_CHAINS: Final = 3
+
+
+def mismatches(
+    ns: NetNs, all_wants: Sequence[Wants], name_of: Callable[[int], str]
+) -> list[Mismatch]:
+    """Return what is missing or different; ``name_of`` names the machine with an address."""
+    # Entries that went with one of these devices are not reported separately.
+    lost = {
+        device.name
+        for wants in all_wants
+        for device in wants.devices
+        if device.name not in ns.devices or not ns.devices[device.name].up
+    }
+    found: list[tuple[str, Difference]] = []
+    for wants in all_wants:
+        for differences in (
+            *(_device(ns, wants, device, lost) for device in wants.devices),
+            _sysctls(ns, wants),
+            _vteps(ns, wants, lost),
+            _iptables(ns, wants),
+            _nftables(ns, wants),
+        ):
+            found += [(wants.daemon, each) for each in differences]
+    found += route_differences(ns, all_wants, lost)
+    return [
+        {
+            "daemon": daemon,
+            "kind": each.kind,
+            "subject": each.subject,
+            "peer": name_of(each.peer) if each.peer else "",
+            "wanted": each.wanted,
+            "found": each.found,
+            "repair": each.repair,
+            "aspect": each.aspect,
+            "pod": format_ip(each.pod) if each.pod else "",
+            "reason": each.reason,
+        }
+        for daemon, each in found
+    ]
+
+
+def _device(ns: NetNs, wants: Wants, wanted: WantedDevice, lost: set[str]) -> Iterator[Difference]:
+    name = wanted.name
+    change = f"ip link set {name}"
+
+    def differs(aspect: str, should: str, found: str, repair: str) -> Difference:
+        return Difference("device", name, should, found, repair, aspect=aspect, pod=wanted.pod)
+
+    if name not in ns.devices:
+        yield differs("missing", name, "", "" if wanted.pod else wanted.create or wants.restart)
+        return
+    link = ns.link(name)
+    if not link.up:
+        # Its routes were deleted when it went down.
+        has_routes = wants.restart and not wanted.pod
+        yield differs("down", "up", "down", wants.restart if has_routes else f"{change} up")
+    if wanted.mac and link.mac != wanted.mac:
+        mac = format_mac(wanted.mac)
+        # A new MAC address flushes the device's neighbours, which only the daemon can restore.
+        repair = wants.restart if wants.vteps else f"{change} address {mac}"
+        yield differs("mac", mac, format_mac(link.mac), repair)
+    if wanted.mtu and link.mtu != wanted.mtu:
+        yield differs("mtu", str(wanted.mtu), str(link.mtu), f"{change} mtu {wanted.mtu}")
+    if wanted.master and wanted.master not in lost:
+        hairpin = [f"brctl hairpin {wanted.master} {name} on"] * wanted.hairpin
+        if link.master != wanted.master:
+            repair = one_command(f"{change} master {wanted.master}", *hairpin)
+            yield differs("master", wanted.master, link.master, repair)
+        elif hairpin and not link.hairpin:
+            yield differs("hairpin", "hairpin on", "hairpin off", hairpin[0])
+    for ip, length in wanted.addresses:
+        held = [(each.ip, each.length) for each in ns.addressing.of(name)]
+        if (ip, length) not in held:
+            address = f"{format_ip(ip)}/{length}"
+            found = ", ".join(f"{format_ip(other)}/{bits}" for other, bits in held)
+            # A device loses its routes with its last address.
+            repair = wants.restart or f"ip addr add {address} dev {name}"
+            lost.add(name)
+            yield Difference("address", name, address, found, repair)
+
+
+def _sysctls(ns: NetNs, wants: Wants) -> Iterator[Difference]:
+    for name, value in wants.sysctls:
+        found = ns.sysctl.read(name, ns.devices)
+        if found is not None and found != value:
+            yield Difference("sysctl", name, str(value), str(found), f"sysctl -w {name}={value}")
+
+
+def _vteps(ns: NetNs, wants: Wants, lost: set[str]) -> Iterator[Difference]:
+    if not wants.vteps:
+        return
+    neighbours = {(each.dev, each.ip): each.mac for each in ns.neighs()}
+    entries = {(each.dev, each.mac): each.dst for each in ns.fdb()}
+    for device, ip, mac, peer in wants.vteps:
+        if device in lost:
+            continue
+        if (other := neighbours.get((device, ip))) != mac:
+            address, text = format_ip(ip), format_mac(mac)
+            repair = f"ip neigh replace {address} lladdr {text} dev {device} nud permanent"
+            found = format_mac(other) if other else ""
+            yield Difference("neighbour", address, text, found, repair, peer)
+        if (dst := entries.get((device, mac))) != peer:
+            address, text = format_ip(peer), format_mac(mac)
+            repair = f"bridge fdb replace {text} dev {device} dst {address}"
+            yield Difference("fdb", text, address, format_ip(dst) if dst else "", repair, peer)
+
+
+def _iptables(ns: NetNs, wants: Wants) -> Iterator[Difference]:
+    """One difference for each table in which rules are missing."""
+    damaged: dict[str, list[str]] = {}
+    for chain in wants.chains:
+        if not _is_complete(ns, chain):
+            damaged.setdefault(chain.table, []).append(chain.name)
+    for table, chains in damaged.items():
+        names = [*dict.fromkeys(chains)]
+        text = ", ".join(names[:MAX_NAMED_CHAINS])
+        if len(names) > MAX_NAMED_CHAINS:
+            text += f" and {len(names) - MAX_NAMED_CHAINS} more chains"
+        yield Difference("rules", table, f"rules in {text}", "", wants.restart)
+
+
+def _is_complete(ns: NetNs, wanted: WantedChain) -> bool:
+    # Reading ``tables`` or ``chains`` would write the rules that kube-proxy has postponed.
+    table = ns.netfilter.made_tables.get(wanted.table)
+    chains = {} if table is None else table.present
+    if wanted.prefixes:
+        sizes = (chain.size for name, chain in chains.items() if name.startswith(wanted.prefixes))
+        return sum(sizes) >= wanted.size
+    chain = chains.get(wanted.name)
+    if chain is None or chain.size < wanted.size:
+        return False
+    saved = [rule.spec.save() for rule in chain.rules] if wanted.texts else ()
+    return all(any(text in rule for rule in saved) for text in wanted.texts)
+
+
+def _nftables(ns: NetNs, wants: Wants) -> Iterator[Difference]:
+    ruleset = ns.netfilter.nftables
+    for name in wants.nftables:
+        table = None if ruleset is None else ruleset.tables.get(name)
+        if table is None or table.foreign_changes:
+            yield Difference(
+                "rules", name, f"rules in the nftables table {name}", "", wants.restart
+            )

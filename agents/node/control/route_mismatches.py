@@ -1,0 +1,160 @@
+"""Finds wanted routes that are missing, different, or overridden by another route or rule."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.ip.fib import RouteType
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from podwire.emulator.host.control.wants import WantedRoute, Wants
+    from podwire.emulator.net.stack.ip.fib import Route
+    from podwire.emulator.net.stack.ip.rules import RoutingPolicy
+    from podwire.emulator.net.stack.netns import NetNs
+
+
+class Difference(NamedTuple):
+    """A ``Mismatch`` without its daemon; ``peer`` and ``pod`` are addresses."""
+
+    kind: str
+    subject: str
+    wanted: str
+    found: str
+    repair: str
+    peer: int = 0
+    pod: int = 0
+    aspect: str = ""
+    reason: str = ""
+
+
+class _Installed(NamedTuple):
+    daemon: str
+    wanted: WantedRoute
+
+    def shadowed_by(self, found: str, repair: str) -> tuple[str, Difference]:
+        route, peer, pod, _ = self.wanted
+        return self.daemon, Difference(
+            "shadow", _prefix(route), _text(route), found, repair, peer, pod
+        )
+
+
+def route_differences(
+    ns: NetNs, all_wants: Sequence[Wants], lost: set[str]
+) -> Iterator[tuple[str, Difference]]:
+    """Yield each difference with its daemon; routes through ``lost`` devices are skipped."""
+    installed: dict[Prefix, _Installed] = {}
+    for wants in all_wants:
+        for wanted in wants.routes:
+            route, peer, pod, problem = wanted
+            if route.dev in lost:
+                continue
+            present = ns.main.at(route.dst)
+            if not problem and any(_leads_as(each, route) for each in present):
+                installed[route.dst] = _Installed(wants.daemon, wanted)
+                continue
+            if problem and present:
+                continue  # an administrator has provided one
+            text, found = _text(route), _text(present[0]) if present else ""
+            protocol = "" if route.protocol == "boot" else f" proto {route.protocol}"
+            repair = "" if problem else f"ip route replace {text}{protocol}"
+            yield (
+                wants.daemon,
+                Difference("route", _prefix(route), text, found, repair, peer, pod, reason=problem),
+            )
+    yield from _shadowing_routes(ns, installed)
+    if ns.policy is not None and ns.policy.has_custom_rules:
+        sources = {device.pod for wants in all_wants for device in wants.devices if device.pod}
+        sources |= {address.ip for address in ns.addrs() if address.scope == "global"}
+        yield from _shadowing_rules(ns.policy, installed, sorted(sources))
+
+
+def _leads_as(route: Route, wanted: Route) -> bool:
+    """True if both send a packet to the same next hops."""
+    if route.nexthops or wanted.nexthops:
+        hops = [{(hop.dev, hop.gateway) for hop in each.nexthops} for each in (route, wanted)]
+        return hops[0] == hops[1]
+    return route.gateway == wanted.gateway and route.dev == wanted.dev and route.type is wanted.type
+
+
+def _covering(
+    installed: Mapping[Prefix, _Installed], lengths: Sequence[int], dst: Prefix
+) -> _Installed | None:
+    """The most specific wanted route that contains a prefix, unless it discards packets."""
+    for length in lengths:
+        if length <= dst.length and (found := installed.get(Prefix.of(dst.network, length))):
+            return found if found.wanted.route.type is RouteType.UNICAST else None
+    return None
+
+
+def _lengths(installed: Mapping[Prefix, _Installed]) -> list[int]:
+    # A default route is meant to be overridden.
+    return sorted({dst.length for dst in installed} - {0}, reverse=True)
+
+
+def _shadowing_routes(
+    ns: NetNs, installed: Mapping[Prefix, _Installed]
+) -> Iterator[tuple[str, Difference]]:
+    lengths, previous = _lengths(installed), None
+    for route in ns.main:
+        # Only the first route of a prefix is used.
+        is_used, previous = route.dst != previous, route.dst
+        hidden = installed.get(route.dst) or _covering(installed, lengths, route.dst)
+        if not is_used or hidden is None or _leads_as(route, hidden.wanted.route):
+            continue
+        # A pod may have borrowed an address of another node, and a restarted daemon finds its
+        # earlier routes.
+        is_pods = route.dst.length == 32 and not route.gateway and _kind(ns, route.dev) == "veth"
+        is_own = route.protocol == hidden.wanted.route.protocol not in ("boot", "kernel")
+        if not is_pods and not is_own:
+            yield hidden.shadowed_by(_text(route), f"ip route del {_text(route)}")
+
+
+def _kind(ns: NetNs, device: str) -> str:
+    return ns.devices[device].kind if device in ns.devices else ""
+
+
+def _shadowing_rules(
+    policy: RoutingPolicy, installed: Mapping[Prefix, _Installed], sources: Sequence[int]
+) -> Iterator[tuple[str, Difference]]:
+    """Look up an address of each wanted route, and of each prefix that rules and tables name."""
+    prefixes = {*installed, *(rule.dst for rule in policy.rules)}
+    for name, table in policy.tables.items():
+        if name not in ("main", "local"):
+            prefixes |= {route.dst for route in table}
+    # One source for each way in which the rules can treat it.
+    distinct = {tuple(ip in rule.src for rule in policy.rules): ip for ip in sources}.values()
+    lengths, seen = _lengths(installed), set()
+    for prefix in sorted(prefixes):
+        hidden = _covering(installed, lengths, prefix)
+        if hidden is None:
+            continue
+        wanted = hidden.wanted.route
+        for source in distinct:
+            route, rule = policy.decide(prefix.network + prefix.size // 2, source, "lo", "", 0)
+            if rule is None or rule.table in ("main", "local") or (rule, wanted.dst) in seen:
+                continue
+            if route is None or not _leads_as(route, wanted):
+                seen.add((rule, wanted.dst))
+                found = f"ip rule {rule.pref}: {rule.text()}"
+                yield hidden.shadowed_by(found, f"ip rule del pref {rule.pref} {rule.text()}")
+
+
+def _prefix(route: Route) -> str:
+    return f"{format_ip(route.dst.network)}/{route.dst.length}"
+
+
+def _text(route: Route) -> str:
+    """A route as ``ip route`` takes it."""
+    words = [] if route.type is RouteType.UNICAST else [str(route.type)]
+    words.append(_prefix(route))
+    if route.metric:
+        words.append(f"metric {route.metric}")
+    for hop in route.nexthops or (route,):
+        words += ["nexthop"] * bool(route.nexthops)
+        words += [f"via {format_ip(hop.gateway)}"] if hop.gateway else []
+        words += [f"dev {hop.dev}"] if hop.dev else []
+        words += ["onlink"] * hop.onlink
+    return " ".join(words)
