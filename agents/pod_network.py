@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.apiserver.config import Admission, StorageRoot
     from podwire.agents.kubelet.core.sandbox import PodNetwork
+    from podwire.agents.networkpolicy.core.flows import Flow, Ruling
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.links import Links
     from podwire.agents.node.system_pods.manifests import SystemPod
@@ -93,6 +94,9 @@ class Network:
     etcd_prefix: ClassVar[str] = "/registry"
     # ``podwire trace`` omits comments of iptables rules that match this regular expression.
     hidden_comments: ClassVar[str] = ""
+    # For ``podwire trace``: regular expressions for the rules with which policies drop packets, by
+    # direction ("ingress" or "egress").
+    policy_drops: ClassVar[Mapping[str, str]] = MappingProxyType({})
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
     # The daemons that faults and ``systemctl`` can stop; only built-in networks have them so far.
@@ -161,6 +165,16 @@ class Network:
     @classmethod
     def custom_resources(cls) -> Sequence[Resource]:
         """Return the custom resources that ``podwire trace`` and ``podwire diagnose`` read."""
+        return ()
+
+    @classmethod
+    def policy_rulings(
+        cls, flow: Flow, objects: Mapping[str, Sequence[dict[str, Any]]]
+    ) -> Sequence[Ruling]:
+        """Return what the network's own kinds of policies decide about a flow.
+
+        ``objects`` has the cluster's objects by kind, and ``custom_resources`` by ``KIND.GROUP``.
+        """
         return ()
 
     def system_pod(self) -> SystemPod | None:

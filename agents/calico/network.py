@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
     from pathlib import Path
 
+    from podwire.agents.networkpolicy.core.flows import Flow, Ruling
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.agents.pod_network import ControlPlaneNetwork, Demo, Machine, NodeNetwork
     from podwire.emulator.base.clock import Clock
@@ -66,6 +67,10 @@ class Calico(Network):
     etcd_prefix: ClassVar[str] = "/calico/ipam"
     # felix marks its own rules with a hash in a comment.
     hidden_comments: ClassVar[str] = r"cali:\S{16}"
+    policy_drops: ClassVar[Mapping[str, str]] = {
+        "ingress": r"filter cali-(pi-|tw-.*no policies passed)",
+        "egress": r"filter cali-(po-|fw-.*no policies passed)",
+    }
     transport: ClassVar[str] = "Calico's IP-in-IP tunnel"
     units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
     account: ClassVar[str] = "calico-node"
@@ -189,6 +194,15 @@ class Calico(Network):
             Resource(GROUP, VERSION, KINDS[name].plural, name, KINDS[name].namespaced)
             for name in names
         ]
+
+    @classmethod
+    def policy_rulings(
+        cls, flow: Flow, objects: Mapping[str, Sequence[dict[str, Any]]]
+    ) -> Sequence[Ruling]:
+        """The decisions of Calico's NetworkPolicies and GlobalNetworkPolicies."""
+        from podwire.agents.calico.parts.policy_rulings import rulings
+
+        return list(rulings(flow, objects))
 
     def system_pod(self) -> SystemPod:
         """The DaemonSet calico-node."""

@@ -55,6 +55,10 @@ class Flannel(Network):
     default_pod_cidr: ClassVar[str] = "10.2.0.0/16"
     can_gather: ClassVar[bool] = True
     etcd_prefix: ClassVar[str] = "/coreos.com"
+    policy_drops: ClassVar[Mapping[str, str]] = {
+        "ingress": "-A FORWARD -o cni0 -j DROP",
+        "egress": "-A POD-POLICY-EGRESS ",
+    }
     transport: ClassVar[str] = "flannel's VXLAN"
     units: ClassVar[tuple[str, ...]] = (FLANNELD,)
     field_descriptions: ClassVar[Mapping[str, str]] = {

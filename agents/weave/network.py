@@ -46,6 +46,10 @@ class Weave(Network):
     default_pod_cidr: ClassVar[str] = "10.32.0.0/12"
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "Weave identifies peers by their addresses"
+    policy_drops: ClassVar[Mapping[str, str]] = {
+        "ingress": "-A FORWARD -o weave -j DROP",
+        "egress": "-A WEAVE-NPC-EGRESS ",
+    }
     transport: ClassVar[str] = "Weave's mesh"
     units: ClassVar[tuple[str, ...]] = (WEAVE, WEAVE_NPC)
     account: ClassVar[str] = "weave-net"

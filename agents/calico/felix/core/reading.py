@@ -339,13 +339,16 @@ def _policy(value: Resource) -> Policy | None:
         name,
         policy_selector(spec, namespace),
         spec.get("order"),
-        tuple(spec.get("types") or _types_of(spec)),
+        tuple(types_of(spec)),
         read_rules(spec.get("ingress"), namespace),
         read_rules(spec.get("egress"), namespace),
     )
 
 
-def _types_of(spec: Mapping[str, Any]) -> list[str]:
+def types_of(spec: Mapping[str, Any]) -> list[str]:
+    """The directions in which a policy applies."""
+    if spec.get("types"):
+        return list(spec["types"])
     if spec.get("egress"):
         return ["Ingress", "Egress"] if spec.get("ingress") else ["Egress"]
     return ["Ingress"]

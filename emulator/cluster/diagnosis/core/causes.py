@@ -4,6 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.policies.drops import explain_drop
+from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
+    check_policies,
+    explain_not_blocked,
+)
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
@@ -12,10 +18,13 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
 
 # Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
-EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = ()
+EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
+    explain_drop,
+    explain_not_blocked,
+)
 
 # Each returns the problems of its layer, without a probe.
-CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = ()
+CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (check_policies,)
 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:

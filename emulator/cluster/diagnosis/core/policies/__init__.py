@@ -1,0 +1,1 @@
+"""Explains what network policies do to a connection."""

@@ -1,0 +1,2 @@
+nodes: 2
+network: {type: flannel, networkPolicies: true}
