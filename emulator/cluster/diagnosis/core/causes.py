@@ -9,6 +9,8 @@ from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
     check_policies,
     explain_not_blocked,
 )
+from podwire.emulator.cluster.diagnosis.core.services.checks import check as check_services
+from podwire.emulator.cluster.diagnosis.core.services.explainer import explain as explain_services
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -21,10 +23,14 @@ if TYPE_CHECKING:
 EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_drop,
     explain_not_blocked,
+    explain_services,
 )
 
 # Each returns the problems of its layer, without a probe.
-CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (check_policies,)
+CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
+    check_services,
+    check_policies,
+)
 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:

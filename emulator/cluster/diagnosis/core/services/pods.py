@@ -169,7 +169,7 @@ def _probe_failure(
         return None
     if kind == "readiness" and was_killed and not is_running:
         kind = "liveness" if "livenessProbe" in spec else "startup"
-        probe, output = spec.get(f"{kind}Probe", probe), ""
+        probe, output = spec.get(f"{kind}Probe") or probe, ""
     state = "keeps being restarted" if was_killed and kind != "readiness" else "is not ready"
     text = f"{state}: its {kind} probe {_probe_target(probe)} {_probe_result(output)}"
     return "pod-probe", text, f"Correct the {kind}Probe of container {spec['name']}, or the server"

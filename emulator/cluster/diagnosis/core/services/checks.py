@@ -1,0 +1,92 @@
+"""Finds the problems of Services, pods and Ingresses without a probe."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.finding import Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.services.addresses import invalid_endpoint, is_within
+from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
+from podwire.emulator.cluster.diagnosis.core.services.ingresses import (
+    backend_of,
+    class_problem,
+    routes_of,
+)
+from podwire.emulator.cluster.diagnosis.core.services.listeners import (
+    is_closed,
+    listeners_at,
+    why_endpoint_closed,
+)
+from podwire.emulator.cluster.diagnosis.core.services.objects import (
+    endpoints_of,
+    is_headless,
+    ports_of,
+    protocol_of,
+    selected_pods,
+    subject,
+)
+from podwire.emulator.cluster.diagnosis.core.services.pods import TRANSIENT, why_not_ready
+from podwire.emulator.cluster.diagnosis.core.services.traffic import pending_load_balancer
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
+
+# The checks of the DNS layer cover this Service and its pods.
+_CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
+_NOT_REPORTED: Final = TRANSIENT | {"endpoints-stale"}
+
+
+def check(evidence: Evidence) -> list[Finding]:
+    """Return the problems of Services, pods and Ingresses, one of each kind per object."""
+    found: dict[tuple[str, Subject], Finding] = {}
+    for each in _problems(evidence):
+        if each is not None and each.kind not in _NOT_REPORTED:
+            found.setdefault((each.kind, each.subject), each)
+    return [*found.values()]
+
+
+def _problems(evidence: Evidence) -> Iterator[Finding | None]:
+    dns_pods = set()
+    for service in evidence.all("Service"):
+        if subject("Service", service) == _CLUSTER_DNS:
+            dns_pods = {subject("Pod", pod) for pod in selected_pods(service, evidence)}
+        else:
+            yield from _of_service(service, evidence)
+    for pod in evidence.all("Pod"):
+        if subject("Pod", pod) not in dns_pods and not _is_warming_up(pod):
+            yield why_not_ready(pod, evidence)
+    for ingress in evidence.all("Ingress"):
+        yield class_problem(ingress, evidence)
+        for route in routes_of(ingress):
+            backend = backend_of(route, evidence)
+            yield backend if isinstance(backend, Finding) else None
+
+
+def _is_warming_up(pod: Object) -> bool:
+    """Whether a pod's startup probe fails, which it may until its threshold is reached."""
+    statuses = pod.get("status", {}).get("containerStatuses") or ()
+    return any(
+        "running" in each["state"] and not each.get("started", True) and not each["restartCount"]
+        for each in statuses
+    )
+
+
+def _of_service(service: Object, evidence: Evidence) -> Iterator[Finding | None]:
+    yield pending_load_balancer(service, evidence)
+    if not ports_of(service):
+        yield why_no_endpoints(service, evidence)
+    for port in ports_of(service):
+        yield why_no_endpoints(service, evidence, port)
+        for each in endpoints_of(service, port, evidence):
+            if is_within(each.ip, evidence.pod_cidr) or is_within(each.ip, evidence.service_cidr):
+                yield invalid_endpoint(service, each.ip, evidence)
+            # The sockets of a real container are not visible, and a headless Service's port is
+            # often a placeholder.
+            if is_headless(service) or not listeners_at(each.ip, evidence):
+                continue
+            if protocol_of(port) != "sctp" and is_closed(
+                each.ip, each.port, protocol_of(port), evidence
+            ):
+                yield why_endpoint_closed(service, port, each, evidence)

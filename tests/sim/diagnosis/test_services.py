@@ -1,0 +1,236 @@
+"""Causes in Services, their pods, kube-proxy and Ingresses."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import pytest
+
+import podwire
+from podwire import Cluster
+from tests.support.cluster.diagnosis import pod, service, set_scene
+
+if TYPE_CHECKING:
+    from podwire import Finding, Trace
+
+# Virtual time in which pods start or fail, and kube-proxy writes its rules.
+SETTLE_S = 6
+NODE_PORT = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
+SERVER = ["python", "-m", "http.server"]
+
+
+def backend(image: str = "nginx", spec: Any = None, **container: Any) -> list[dict[str, Any]]:
+    """The pod ``p`` on node-2, and the Service ``s`` for it."""
+    made = pod("p", "node-2", image, "s", **container)
+    made["spec"] |= spec or {}
+    return [made, service("s")]
+
+
+def deployment(replicas: int, **spec: Any) -> dict[str, Any]:
+    labels = {"app": "s"}
+    containers = [{"name": "main", "image": "nginx"}]
+    template = {"metadata": {"labels": labels}, "spec": {"containers": containers, **spec}}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "d"},
+        "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
+    }
+
+
+def manual(ip: str, **port: Any) -> list[dict[str, Any]]:
+    subsets = [{"addresses": [{"ip": ip}], "ports": [{"port": 80, **port}]}]
+    endpoints = {"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "s"}}
+    return [service("s", selector=None), endpoints | {"subsets": subsets}]
+
+
+def ingress(name: str = "web", port: int = 80, path: str = "/", **spec: Any) -> dict[str, Any]:
+    to = {"service": {"name": name, "port": {"number": port}}}
+    paths = [{"path": path, "pathType": "Prefix", "backend": to}]
+    return {
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "Ingress",
+        "metadata": {"name": "shop"},
+        "spec": {"rules": [{"host": "shop.test", "http": {"paths": paths}}], **spec},
+    }
+
+
+def in_shop(obj: dict[str, Any]) -> list[dict[str, Any]]:
+    namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}}
+    return [namespace, obj | {"metadata": obj["metadata"] | {"namespace": "shop"}}]
+
+
+class Case(NamedTuple):
+    """Objects that are added to the scene, the facts of the cause and a fact of the remedy."""
+
+    objects: list[dict[str, Any]]
+    facts: tuple[str, ...]
+    remedy: str = ""
+    target: str = "s:80"
+    source: str = "client"
+    # Whether ``diagnose`` finds the same cause.
+    is_diagnosed: bool = True
+
+
+def misuse(objects: list[Any], target: str, *facts: str, remedy: str = "", **more: Any) -> Case:
+    """A mistake of the client, in a cluster that has no fault."""
+    return Case(objects, facts, remedy, target, is_diagnosed=False, **more)
+
+
+CASES = {
+    "row-01": Case([service("s", "wbe")], ("app=wbe", "w1 has app=web"), "service s app=web"),
+    "row-02": Case(
+        backend(readinessProbe={"httpGet": {"path": "/healthz", "port": 80}}),
+        ("Pod p", "readiness probe of /healthz", "404"),
+        "readinessProbe",
+    ),
+    "row-03": Case(backend(command=["false"]), ("keeps crashing", "exit code 1"), "kubectl logs p"),
+    "row-04": Case(
+        in_shop(service("s", "web")),
+        ("namespace shop has no such pod", "w1", "namespace default"),
+        target="s.shop:80",
+    ),
+    "row-05": Case([service("s", selector=None)], ("no selector and no endpoints",)),
+    "row-06": Case(
+        [service("s", "web", ports=[{"port": 80, "targetPort": 8080}])],
+        ("port 8080", "w1 listens on 80"),
+        "targetPort to 80",
+    ),
+    "row-07": Case(
+        backend("python", command=[*SERVER, "--bind", "127.0.0.1", "80"]),
+        ("pod p listens on 127.0.0.1 only",),
+        "0.0.0.0",
+    ),
+    "row-08": misuse([], "web:81", "no port 81", "80/TCP", remedy="port 80"),
+    "row-09": Case(
+        [service("s", "web", ports=[{"port": 80, "protocol": "UDP"}])],
+        ("port 80 for UDP only",),
+        "TCP",
+        is_diagnosed=False,
+    ),
+    "row-10": misuse([], "web", "does not reply to pings", remedy="web:80"),
+    "row-11": misuse([service("s", "web", **NODE_PORT)], "s:30080", "on nodes", "port is 80"),
+    "row-12": misuse(
+        [service("s", "web", **NODE_PORT)], "node-2:80", "port 30080, not 80", remedy="node-2:30080"
+    ),
+    "row-13": misuse(
+        [service("s", "web", externalTrafficPolicy="Local", **NODE_PORT)],
+        "node-2:30080",
+        "externalTrafficPolicy Local",
+        "node-2 has none",
+        remedy="node-1",
+        source="node-0",
+    ),
+    "row-14": Case(manual("10.2.7.99"), ("10.2.7.99", "belongs to no pod")),
+    "row-18": misuse(
+        backend(ports=[{"containerPort": 80, "hostPort": 8080}]),
+        "node-1:8080",
+        "Host port 8080 is open only on node-2",
+    ),
+    "row-21": misuse([], "10.2.7.99:80", "No pod has the address 10.2.7.99", remedy="Service"),
+    "selector-key": Case([service("s", selector={"ap": "web"})], ("ap=web", "w1 has app=web")),
+    "selector-extra-label": Case(
+        [service("s", selector={"app": "web", "tier": "front"})], ("w1", "no label tier")
+    ),
+    "image": Case(backend("ngnix"), ("cannot pull the image ngnix",)),
+    "unschedulable": Case(
+        backend(spec={"nodeName": None, "nodeSelector": {"disk": "ssd"}}),
+        ("cannot be scheduled", "selector"),
+    ),
+    "init-container": Case(
+        backend(spec={"initContainers": [{"name": "i", "image": "busybox", "command": ["false"]}]}),
+        ("init container i", "exit code 1"),
+        "-c i",
+    ),
+    "liveness": Case(
+        backend(
+            livenessProbe={"tcpSocket": {"port": 81}, "periodSeconds": 1, "failureThreshold": 1},
+            readinessProbe={"tcpSocket": {"port": 80}, "initialDelaySeconds": 60},
+        ),
+        ("keeps being restarted", "liveness probe of port 81 is refused"),
+    ),
+    "missing-secret": Case(
+        backend(envFrom=[{"secretRef": {"name": "key"}}]), ("cannot start", '"key" not found')
+    ),
+    "missing-volume": Case(
+        backend(
+            spec={"volumes": [{"name": "v", "configMap": {"name": "site"}}]},
+            volumeMounts=[{"name": "v", "mountPath": "/v"}],
+        ),
+        ("cannot mount", "site"),
+    ),
+    "scaled-to-zero": Case([deployment(0), service("s")], ("Deployment d", "0 replicas"), "scale"),
+    "pods-rejected": Case(
+        [deployment(1, priorityClassName="gold"), service("s")], ("cannot create pods", "gold")
+    ),
+    "named-target-port": Case(
+        [
+            backend(ports=[{"name": "www", "containerPort": 80}])[0],
+            service("s", ports=[{"port": 80, "targetPort": "http"}]),
+        ],
+        ("targetPort 'http'", "www (80)"),
+    ),
+    "manual-port-name": Case(manual("10.2.7.2", name="http"), ("manually", "'http'")),
+    "internal-policy": misuse(
+        [service("s", "web", internalTrafficPolicy="Local")],
+        "s:80",
+        "internalTrafficPolicy Local",
+        "node-0 has none",
+    ),
+    "pod-port": misuse([], "w1:81", "port 81 of pod w1", "listens on 80"),
+}
+
+
+class Outcome(NamedTuple):
+    trace: Trace
+    findings: list[Finding]
+
+
+async def try_out(cluster: Cluster, case: Case) -> Outcome:
+    """Add the objects of a case, observe the result, and remove them."""
+    made = [obj for each in case.objects for obj in await cluster.apply(each)]
+    try:
+        await asyncio.sleep(SETTLE_S)
+        trace = await cluster.trace(case.source, case.target)
+        return Outcome(trace, await cluster.diagnose() if case.is_diagnosed else [])
+    finally:
+        for each in reversed(made):
+            name = f"{each['kind'].lower()}/{each['metadata']['name']}"
+            namespace = each["metadata"].get("namespace", "default")
+            await cluster.delete(name, namespace=namespace)
+            await cluster.wait(name, "delete", namespace=namespace, timeout=120)
+
+
+@pytest.fixture(scope="module")
+def outcomes() -> dict[str, Outcome | Exception]:
+    """The outcomes of all cases, in one cluster because starting it takes most of the time."""
+
+    async def main() -> dict[str, Outcome | Exception]:
+        found: dict[str, Outcome | Exception] = {}
+        async with Cluster(time="virtual") as cluster:
+            await set_scene(cluster)
+            for name, case in CASES.items():
+                try:
+                    found[name] = await try_out(cluster, case)
+                except podwire.PodwireError as error:
+                    found[name] = error
+        return found
+
+    return podwire.run(main, time="virtual")
+
+
+def assert_cause(trace: Trace, *facts: str) -> None:
+    assert not trace.delivered, trace.reason
+    assert [fact for fact in facts if fact not in trace.cause] == [], trace.cause
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_cause_in_the_objects(outcomes: dict[str, Outcome | Exception], name: str) -> None:
+    case, outcome = CASES[name], outcomes[name]
+    if isinstance(outcome, Exception):
+        raise outcome
+    assert_cause(outcome.trace, *case.facts)
+    assert case.remedy in outcome.trace.remedy
+    if case.is_diagnosed:
+        assert [each.cause for each in outcome.findings] == [outcome.trace.cause]
