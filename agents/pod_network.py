@@ -72,6 +72,34 @@ class Ports(NamedTuple):
     bgp: int = 0
 
 
+class Traffic(NamedTuple):
+    """Packets that all nodes exchange: ``Traffic("BGP", "tcp", 179)``; the protocol may be "udp".
+
+    ``carries_pods`` is True if they contain the packets of pods, and False if they spread routes.
+    """
+
+    purpose: str
+    protocol: str
+    port: int
+    carries_pods: bool = False
+
+
+class Misconfiguration(NamedTuple):
+    """A setting that keeps this node's pods from reaching those of ``peers``, or of all nodes.
+
+    ``kind`` is a stable identifier; ``cause`` and ``remedy`` are one sentence each.  Unless
+    ``is_local``, the setting is the cluster's, and nodes that report one cause share a finding.
+    With ``needs_failed_session``, it counts only while a session of this node is down.
+    """
+
+    kind: str
+    cause: str
+    remedy: str
+    peers: Sequence[str] = ()
+    is_local: bool = True
+    needs_failed_session: bool = False
+
+
 @dataclass(frozen=True)
 class Network:
     """A pod network and its settings: ``network: {type: NAME, podCIDR: …, …}`` in the cluster file.
@@ -97,6 +125,9 @@ class Network:
     # For ``podwire trace``: regular expressions for the rules with which policies drop packets, by
     # direction ("ingress" or "egress").
     policy_drops: ClassVar[Mapping[str, str]] = MappingProxyType({})
+    # ``podwire diagnose`` does not report drops by iptables rules that match this regular
+    # expression, or ``policy_drops``.
+    intended_drops: ClassVar[str] = ""
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
     # The daemons that faults and ``systemctl`` can stop; only built-in networks have them so far.
@@ -135,6 +166,13 @@ class Network:
     def ports(self) -> Ports:
         """The host ports of each node."""
         return Ports()
+
+    def traffic(self) -> Sequence[Traffic]:
+        """Return what firewalls must let pass between nodes, for ``podwire diagnose``.
+
+        The packets of the kernel's VXLAN and IP-in-IP devices need not be listed.
+        """
+        return ()
 
     def node_status(self, host: str, control_socket: Path) -> dict[str, Any]:
         """Return extra fields of a node for ``podwire status -o json``, even if it is not running.
@@ -385,6 +423,10 @@ class NodeNetwork:
     def status(self) -> dict[str, Any]:
         """Return the state of the network on this node, for ``podwire status -o json``."""
         return {}
+
+    def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """Return the settings that cannot work, for ``podwire diagnose`` and ``podwire trace``."""
+        return ()
 
     def faults(self) -> Sequence[str]:
         """Return the current problems, one line each, for ``podwire status``."""

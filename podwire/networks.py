@@ -21,9 +21,11 @@ if TYPE_CHECKING:
         DaemonEnv,
         Demo,
         Machine,
+        Misconfiguration,
         Network,
         NodeNetwork,
         Ports,
+        Traffic,
         Verb,
         require_subnets,
     )
@@ -51,6 +53,7 @@ __all__ = [
     "Kernel",
     "LinkQuality",
     "Machine",
+    "Misconfiguration",
     "NetNs",
     "Network",
     "NextHop",
@@ -66,6 +69,7 @@ __all__ = [
     "ShellContext",
     "SimulatedNode",
     "StackNetwork",
+    "Traffic",
     "UnderlayEntry",
     "UsageError",
     "Verb",
@@ -84,7 +88,7 @@ _SOURCES = {
     "agents.node.underlay_map": "UnderlayEntry",
     "agents.pod_network": (
         "Cluster ControlPlane ControlPlaneNetwork DaemonEnv Demo Machine "
-        "Network NodeNetwork Ports Verb require_subnets"
+        "Network NodeNetwork Ports Misconfiguration Traffic Verb require_subnets"
     ),
     "emulator.base.errors": "UsageError",
     "emulator.host.role": "RoleEnv",

@@ -7,7 +7,7 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Self
 
-from podwire.agents.pod_network import Network, Ports, require_subnets
+from podwire.agents.pod_network import Network, Ports, Traffic, require_subnets
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.faults import BIRD, FELIX
 from podwire.emulator.net.wire import vxlan
@@ -71,6 +71,7 @@ class Calico(Network):
         "ingress": r"filter cali-(pi-|tw-.*no policies passed)",
         "egress": r"filter cali-(po-|fw-.*no policies passed)",
     }
+    intended_drops: ClassVar[str] = "-A cali-"
     transport: ClassVar[str] = "Calico's IP-in-IP tunnel"
     units: ClassVar[tuple[str, ...]] = (BIRD, FELIX)
     account: ClassVar[str] = "calico-node"
@@ -163,6 +164,11 @@ class Calico(Network):
     def hints(self, node: Mapping[str, Any]) -> Sequence[str]:
         """The command that connects BIRD's own client."""
         return (f"birdc -s {shlex.quote(node['bird_ctl'])} show protocols",)
+
+    def traffic(self) -> Sequence[Traffic]:
+        """BGP, and BFD if it is enabled."""
+        bgp = Traffic("BGP", "tcp", 179)
+        return (bgp,) if self.bfd is None else (bgp, Traffic("BFD", "udp", 3784))
 
     def warm_up(self) -> None:
         """Compute once what is the same on every node."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from podwire.agents.gossip.core.settings import PROFILES
-from podwire.agents.pod_network import Network, require_subnets
+from podwire.agents.pod_network import Network, Traffic, require_subnets
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -40,6 +40,7 @@ class Gossip(Network):
     name: ClassVar[str] = "gossip"
     discovers_nodes: ClassVar[bool] = True
     own_address_reason: ClassVar[str] = "gossip identifies members by their addresses"
+    intended_drops: ClassVar[str] = "-A GOSSIP-DETOUR "
     transport: ClassVar[str] = "IP in IP"
     units: ClassVar[tuple[str, ...]] = (GOSSIP,)
     field_descriptions: ClassVar[Mapping[str, str]] = {
@@ -95,6 +96,12 @@ class Gossip(Network):
     def check_capacity(self, nodes: int) -> None:
         """Raise UsageError if there are fewer subnets than nodes."""
         require_subnets(self.pod_cidr, self.subnet_len, nodes, what="subnets", field="subnetLen")
+
+    def traffic(self) -> Sequence[Traffic]:
+        """Probes and rumors use UDP, and the exchange of the full state uses TCP."""
+        from podwire.agents.gossip.core.membership import PORT
+
+        return Traffic("gossip", "udp", PORT), Traffic("gossip", "tcp", PORT)
 
     def warm_up(self) -> None:
         """Import the modules of nodes; those for encryption take as long as all others."""

@@ -11,7 +11,7 @@ from podwire.emulator.net.faults import impairments, machine
 from podwire.emulator.net.stack.devices.link_impairments import LinkImpairments
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable, Iterable, Mapping
 
     from podwire.agents.node.config import NodeConfig
     from podwire.agents.node.gateway.stack import GatewayStack
@@ -91,6 +91,11 @@ class Links:
     def name_of(self, ip: int) -> str:
         """Return the name of the machine with an address; "" if it is not one of the cluster's."""
         return self._machines.get(ip, "")
+
+    @property
+    def machines(self) -> Mapping[int, str]:
+        """The names of all known machines, by address."""
+        return self._machines
 
     def address_of(self, name: str) -> str:
         """A machine's address; "" if it is not known."""

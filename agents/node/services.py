@@ -92,6 +92,11 @@ class Services:
         """The node's settings."""
         return self._config
 
+    @property
+    def uplink(self) -> Uplink:
+        """The node's connection to the other machines."""
+        return self._uplink
+
     async def run(self) -> None:
         """Run the uplink and the daemons until cancelled; report readiness once all are ready."""
         config, env = self._config, self._env

@@ -6,7 +6,7 @@ import importlib
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
-from podwire.agents.pod_network import Network
+from podwire.agents.pod_network import Network, Traffic
 from podwire.emulator.base.errors import UsageError
 
 if TYPE_CHECKING:
@@ -111,6 +111,13 @@ class Weave(Network):
     def largest_compared(cls, variant: str) -> tuple[int, str] | None:
         """Upstream's own limit."""
         return MAX_NODES, "a Weave peer accepts at most 200 connections"
+
+    def traffic(self) -> Sequence[Traffic]:
+        """The mesh's connections, and the frames of pods."""
+        from podwire.agents.weave.core.mesh.settings import PORT
+
+        frames = Traffic("Weave's frames", "udp", PORT, carries_pods=True)
+        return Traffic("Weave's mesh", "tcp", PORT), frames
 
     def warm_up(self) -> None:
         """Import the modules of nodes."""

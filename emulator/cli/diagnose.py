@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.diagnosis.core import report
-from podwire.emulator.cluster.diagnosis.core.causes import diagnose
-from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 
@@ -35,8 +34,7 @@ async def _run(args: argparse.Namespace) -> int:
     status = await fetch_status(args)
     config = KubeConfig.from_file(status["kubeconfig"])
     async with RestClient(config, user_agent="podwire-diagnose") as api:
-        evidence = await gather(api, status)
-    findings = diagnose(evidence)
+        findings, evidence = await settled_findings(api, lambda: fetch_status(args))
     if args.output == "json":
         print(json.dumps(report.as_json(findings, evidence), indent=2))
     else:

@@ -7,8 +7,7 @@ import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.diagnosis.core.causes import diagnose
-from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.cluster.faults.injector import check_impairment, ineffective_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
 from podwire.emulator.testing.blocks import block, check_text, fault, python_remedies
@@ -55,7 +54,8 @@ class ClusterFaults(ClusterObjects):
         each node's kernel and daemons.  The list is empty for a healthy cluster.
         """
         machines = self._machines
-        return diagnose(await gather(self._api.client, await machines.status(), machines.transport))
+        findings, _ = await settled_findings(self._api.client, machines.status, machines.transport)
+        return findings
 
     @block
     def capture(

@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
-    from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.userland.shell.context import Command
 
@@ -273,6 +273,12 @@ class CalicoNetwork(NodeNetwork):
         if node is None or not self._programmed.is_set() or not isinstance(node.value, dict):
             return {}
         return reported_annotations(node.value)
+
+    def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """The settings in Calico's resources that cannot work on this node."""
+        from podwire.agents.calico.parts.misconfigurations import misconfigurations
+
+        return list(misconfigurations(self._config, self._mirror.items))
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeBird.peers_changed``."""

@@ -13,7 +13,7 @@ from podwire.agents.flannel.core.annotations import lease_annotations
 from podwire.agents.flannel.core.rules import forward_rules, masquerade_rules
 from podwire.agents.flannel.core.subnetenv import parse_previous_subnet
 from podwire.agents.flannel.daemon import FlannelConfig, LeaseRevokedError, run_flannel
-from podwire.agents.pod_network import NodeNetwork
+from podwire.agents.pod_network import Misconfiguration, NodeNetwork
 from podwire.emulator.net.addr import format_ip
 from podwire.emulator.net.faults import FLANNELD
 from podwire.emulator.net.stack.netfilter.iptables.restore import learn_rules
@@ -81,6 +81,18 @@ class FlannelNetwork(NodeNetwork):
     def annotations(self) -> Mapping[str, str]:
         """The public address and the backend of flanneld's lease."""
         return self._annotations
+
+    def misconfigurations(self) -> Sequence[Misconfiguration]:
+        """The backend host-gw, if there are nodes in other subnets."""
+        config = self._machine.config
+        if "host-gw" not in self._annotations.values() or not (far := config.nodes_behind_router):
+            return ()
+        cause = (
+            "flannel's backend host-gw cannot cross a router, and the nodes are in different "
+            "subnets, so they have no routes to the pods in the other subnets."
+        )
+        remedy = "Set network.backend to vxlan, or put all nodes in one subnet."
+        return (Misconfiguration("no-tunnel-across-router", cause, remedy, far, is_local=False),)
 
     def _note_lease(self, attrs: LeaseAttrs) -> None:
         known, self._annotations = self._annotations, lease_annotations(attrs)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.agents.node.control import daemon_state
+from podwire.agents.node.control import daemon_state, obstacles
+from podwire.agents.node.control.blocked import blocked
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
 from podwire.agents.node.control.mismatches import mismatches
 
@@ -18,6 +19,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
     """Return the state of a node, without changing it; see ``NodeClient.inspect``."""
     wants, name_of = daemon_state.all_wants(services), services.links.name_of
     sessions = daemon_state.sessions_of(services, wants)
+    links, host_ports = services.uplink.links, services.uplink.host_ports
     others = (kernel.netns(each) for each in kernel.netns_names() if each != kernel.root.name)
     return {
         "name": name,
@@ -33,5 +35,8 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
         "subnets": daemon_state.subnets_of(kernel.root, services),
         "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
         "detours": {} if services.pods is None else {**services.pods.detours()},
-        "blocked": [],
+        "blocked": blocked(services.config, kernel, links.machines, host_ports.node_ports),
+        "daemon_faults": obstacles.daemon_faults(services),
+        "links": obstacles.impaired_links(links),
+        "misconfigurations": obstacles.misconfigurations(services),
     }

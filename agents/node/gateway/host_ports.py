@@ -27,6 +27,11 @@ class HostPorts:
         self._of_pods: tuple[tuple[str, int], ...] = ()
         self._of_network: tuple[tuple[str, int], ...] = ()
 
+    @property
+    def node_ports(self) -> list[tuple[str, int]]:
+        """The protocol, in lower case, and number of each NodePort."""
+        return [(each.protocol.lower(), each.port) for each in self._node_ports]
+
     def set_node_ports(self, ports: tuple[NodePort, ...]) -> None:
         """Services have these NodePorts."""
         self._node_ports = ports

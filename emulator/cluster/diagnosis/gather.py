@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.cluster.client.status import machines_of
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -27,6 +27,9 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import ObjectList, RestClient
 
+# A node or the API server counts as silent after this time, plus that for each machine.
+TIMEOUT_S: Final = 5.0
+TIMEOUT_PER_MACHINE_S: Final = 0.05
 LOG_LINES: Final = 30
 LOG_TIMEOUT_S: Final = 2.0
 RESOURCES: Final = (
@@ -52,9 +55,12 @@ async def gather(
 ) -> Evidence:
     """Read the cluster's state; components that do not respond are recorded as such."""
     machines = machines_of(status)
+    timeout_s = TIMEOUT_S + TIMEOUT_PER_MACHINE_S * len(machines)
     (objects, api_error), states = await asyncio.gather(
-        _objects(api, status), asyncio.gather(*(_inspect(each, transport) for each in machines))
+        _objects(api, status, timeout_s),
+        asyncio.gather(*(_inspect(each, transport, timeout_s) for each in machines)),
     )
+    components = [status["controlplane"], status["etcd"], *machines]
     named = [(machine["name"], state) for machine, state in zip(machines, states, strict=True)]
     return Evidence(
         network=status["network"],
@@ -65,12 +71,14 @@ async def gather(
         api_error=api_error,
         dns_logs=await _dns_logs(api, objects.get("Pod", ())),
         nodes={name: state for name, state in named if not isinstance(state, str)},
+        slow={each["name"]: each["pause_s"] for each in components if each.get("pause_s")},
+        healable=frozenset(each["name"] for each in components if each.get("fault")),
         silent={name: state for name, state in named if isinstance(state, str)},
     )
 
 
 async def _objects(
-    api: RestClient, status: ClusterStatus
+    api: RestClient, status: ClusterStatus, timeout_s: float
 ) -> tuple[dict[str, Sequence[Object]], str]:
     """Return the objects by kind, or none and the reason."""
     # An API server that hangs would delay the result by a minute.
@@ -78,11 +86,14 @@ async def _objects(
         return {}, ProcessFault(fault, "controlplane").with_remedy()
     custom = networks.find(status["network"]).custom_resources() if status["network"] else ()
     try:
-        lists = await asyncio.gather(
-            *(api.list(each) for each in RESOURCES),
-            api.list(resource.CONFIGMAPS, "kube-system"),
-            *(_list_if_defined(api, each) for each in custom),
-        )
+        async with asyncio.timeout(timeout_s):
+            lists = await asyncio.gather(
+                *(api.list(each) for each in RESOURCES),
+                api.list(resource.CONFIGMAPS, "kube-system"),
+                *(_list_if_defined(api, each) for each in custom),
+            )
+    except TimeoutError:
+        return {}, f"the API server has not responded for {timeout_s:.0f} s"
     except (PodwireError, OSError) as error:
         return {}, str(error)
     kinds = [each.kind for each in (*RESOURCES, resource.CONFIGMAPS)]
@@ -113,11 +124,17 @@ async def _dns_logs(api: RestClient, pods: Sequence[Object]) -> dict[str, str]:
     return logs
 
 
-async def _inspect(machine: ComponentStatus, transport: Connector) -> NodeState | str:
+async def _inspect(
+    machine: ComponentStatus, transport: Connector, timeout_s: float
+) -> NodeState | str:
     """Return the state of a machine, or the reason why it does not respond."""
+    name = machine["name"]
+    if fault := machine.get("fault"):
+        return ProcessFault(fault, name).with_remedy()
     try:
-        await check_node(machine, transport)
-        async with NodeClient(machine["control"], transport) as client:
+        async with asyncio.timeout(timeout_s), NodeClient(machine["control"], transport) as client:
             return await client.inspect()
+    except TimeoutError:
+        return f"{name} has not responded for {timeout_s:.0f} s: its process is stopped or stuck"
     except PodwireError as error:
         return str(error)

@@ -163,6 +163,8 @@ class Blocked(TypedDict):
 
     # Such as "BGP" or "flannel's VXLAN".
     purpose: str
+    # What fails without it: "pods", "forwarding", "routes", "api", "kubelet" or "node-ports".
+    affects: str
     protocol: str
     port: int
     # "in", "out" or "forward".
@@ -172,6 +174,35 @@ class Blocked(TypedDict):
     rule: str
     # A command on the node that removes the rule.
     repair: str
+
+
+class DaemonFault(TypedDict):
+    """A daemon that does not work normally."""
+
+    daemon: str
+    # "stopped", "crashed", "hung", "slow", or "no-pod" if its DaemonSet has no running pod here.
+    state: str
+    delay_s: float
+
+
+class ImpairedLink(TypedDict):
+    """What the NIC does to the packets that it exchanges with some machines."""
+
+    peers: list[str]
+    # A predicate, such as "is cut".
+    effect: str
+    loss: float
+
+
+class Misconfigured(TypedDict):
+    """See ``podwire.networks.Misconfiguration``."""
+
+    kind: str
+    cause: str
+    remedy: str
+    peers: list[str]
+    is_local: bool
+    needs_failed_session: bool
 
 
 class NodeState(TypedDict):
@@ -193,5 +224,8 @@ class NodeState(TypedDict):
     # For each node that is not directly reachable, the node that forwards its packets.
     detours: dict[str, str]
     blocked: list[Blocked]
+    daemon_faults: list[DaemonFault]
+    links: list[ImpairedLink]
+    misconfigurations: list[Misconfigured]
     # Whether its pod network enforces NetworkPolicies.
     enforces_policies: bool

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
     check_policies,
     explain_not_blocked,
 )
+from podwire.emulator.cluster.diagnosis.core.routing import consequences
+from podwire.emulator.cluster.diagnosis.core.routing.reach import obstacles
 from podwire.emulator.cluster.diagnosis.core.services.checks import check as check_services
 from podwire.emulator.cluster.diagnosis.core.services.explainer import explain as explain_services
 
@@ -26,7 +30,7 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_services,
 )
 
-# Each returns the problems of its layer, without a probe.
+# Each returns the problems of its layer, without a probe; ``diagnose`` adds those of routing.
 CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_services,
     check_policies,
@@ -35,10 +39,39 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the root cause of a failed or degraded attempt; None if it is unknown."""
-    return next(filter(None, (each(attempt, evidence) for each in EXPLAINERS)), None)
+    found = next(filter(None, (each(attempt, evidence) for each in EXPLAINERS)), None)
+    if found is None or found.depth is Depth.UNKNOWN:
+        return consequences.explain(attempt, evidence) or found
+    root = consequences.root_of(found, evidence, obstacles(evidence))
+    if root is None:
+        return found
+    root.add_effects([found.cause])
+    return root.finding
 
 
 def diagnose(evidence: Evidence) -> list[Finding]:
-    """Return the problems of a cluster, the most likely root cause first."""
-    found = [finding for check in CHECKS for finding in check(evidence)]
-    return sorted(found, key=lambda finding: finding.depth)
+    """Return the problems of a cluster, the most likely root cause first.
+
+    Some may be transient; see ``lasting``.
+    """
+    roots, others = obstacles(evidence), []
+    for finding in (finding for check in CHECKS for finding in check(evidence)):
+        if (root := consequences.root_of(finding, evidence, roots)) is not None:
+            root.add_effects([finding.cause])
+        else:
+            others.append(finding)
+    merged: dict[str, Finding] = {}
+    for finding in (*(root.finding for root in roots), *others):
+        known = merged.get(finding.cause, finding)
+        effects = tuple(dict.fromkeys((*known.effects, *finding.effects)))
+        merged[finding.cause] = replace(known, effects=effects)
+    # At one depth, what explains more comes first.
+    return sorted(merged.values(), key=lambda finding: (finding.depth, -len(finding.effects)))
+
+
+def lasting(findings: Iterable[Finding], earlier: Iterable[Finding]) -> list[Finding]:
+    """Omit the findings that a converging cluster can have, unless ``earlier`` has them too."""
+    seen = {(each.kind, each.subject) for each in earlier}
+    return [
+        each for each in findings if each.depth < Depth.KERNEL or (each.kind, each.subject) in seen
+    ]

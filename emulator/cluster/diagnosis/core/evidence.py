@@ -43,6 +43,16 @@ class Evidence:
     silent: Mapping[str, str] = field(default_factory=dict)
     # The last lines of the log of each DNS pod that is not ready, by its name.
     dns_logs: Mapping[str, str] = field(default_factory=dict)
+    # The length of the pauses of each slow machine.
+    slow: Mapping[str, float] = field(default_factory=dict)
+    # The machines that ``podwire heal`` would restore.
+    healable: frozenset[str] = frozenset()
+
+    @cached_property
+    def starting(self) -> frozenset[str]:
+        """The machines that are starting or shutting down, so their state is incomplete."""
+        machines = self.topology.machines
+        return frozenset(each.name for each in machines if each.state in ("starting", "stopping"))
 
     def all(self, kind: str) -> Sequence[Object]:
         """Return the objects of a kind, in all namespaces."""

@@ -282,7 +282,7 @@ def compile_chain(chain: Chain, table: Table, env: RuleEnvironment) -> CompiledC
 def _compile_rule(rule: Rule, order: float, table: Table, env: RuleEnvironment) -> CompiledRule:
     entry = CompiledRule(rule, order, table.name)
     spec = rule.spec
-    tests = _header_tests(spec)
+    tests = header_tests(spec)
     for match in spec.matches:
         predicate = match.compile(env)
         if predicate is not None:
@@ -314,7 +314,8 @@ def _uncached(predicate: Predicate) -> Predicate:
     return test
 
 
-def _header_tests(spec: RuleSpec) -> list[Predicate]:
+def header_tests(spec: RuleSpec) -> list[Predicate]:
+    """Return the tests of a rule's addresses, protocol, devices and fragment flag."""
     tests: list[Predicate] = []
     if spec.dst is not None:
         tests.append(_dst_test(spec.dst))

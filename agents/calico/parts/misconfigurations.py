@@ -1,0 +1,85 @@
+"""Finds the settings in Calico's resources that keep a node's pods from reaching others."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from podwire.agents.calico.confd.core.state import DEFAULT_AS
+from podwire.agents.calico.resources.kinds import resource_key, resource_prefix
+from podwire.agents.calico.resources.validation.fields import parse_as
+from podwire.agents.pod_network import Misconfiguration
+from podwire.emulator.net.addr import format_ip
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.agents.calico.store.datastore import KVPair
+    from podwire.agents.node.config import NodeConfig
+
+
+def misconfigurations(
+    config: NodeConfig, items: Mapping[str, KVPair]
+) -> Iterator[Misconfiguration]:
+    """Yield the problems of a node; ``items`` is its copy of the datastore."""
+    name, address = config.kubernetes_name, format_ip(config.ip)
+    bgp = _spec(items.get(resource_key("Node", name))).get("bgp") or {}
+    stated = str(bgp.get("ipv4Address") or address).partition("/")[0]
+    if stated != address:
+        patch = f'{{"spec":{{"bgp":{{"ipv4Address":"{address}/{config.network.length}"}}}}}}'
+        yield Misconfiguration(
+            "wrong-bgp-address",
+            f"Calico has the BGP address {stated} for {name}, whose address is {address}, so other "
+            "nodes cannot peer with it or route to its pods.",
+            f"Correct the detected address: podwire calicoctl patch node {name} -p '{patch}'",
+        )
+    settings = _spec(items.get(resource_key("BGPConfiguration", "default")))
+    peers = _all(items, "BGPPeer")
+    pools = {key: spec for key, spec in _all(items, "IPPool").items() if not spec.get("disabled")}
+    # With VXLAN, felix writes the routes.
+    routed = {key: spec for key, spec in pools.items() if spec.get("vxlanMode", "Never") == "Never"}
+    has_others = len(config.topology.of_kind("node")) > 1 or config.joins_later
+    if settings.get("nodeToNodeMeshEnabled") is False and not peers and routed and has_others:
+        yield Misconfiguration(
+            "no-bgp-peers",
+            "Calico's node-to-node mesh is off and there is no BGPPeer, so nodes learn no routes "
+            "to each other's pods.",
+            "Add a BGPPeer for a route reflector, or enable the mesh: podwire calicoctl patch "
+            'bgpconfiguration default -p \'{"spec":{"nodeToNodeMeshEnabled":true}}\'',
+            is_local=False,
+        )
+    own_as = parse_as(bgp.get("asNumber")) or parse_as(settings.get("asNumber")) or DEFAULT_AS
+    for peer, spec in peers.items():
+        wanted = parse_as(spec.get("asNumber"))
+        if spec.get("peerIP") == address and wanted and wanted != own_as:
+            yield Misconfiguration(
+                "wrong-as-number",
+                f"BGPPeer {peer} expects AS {wanted} at {address}, but {name} is in AS {own_as}, "
+                "so their BGP sessions cannot be established.",
+                f"Correct the number: podwire calicoctl patch bgppeer {peer} "
+                f'-p \'{{"spec":{{"asNumber":{own_as}}}}}\'',
+                needs_failed_session=True,
+            )
+    for pool, spec in routed.items():
+        # A BGPPeer may tell the router about the pods.
+        if spec.get("ipipMode", "Never") == "Never" and not peers:
+            far = config.nodes_behind_router
+            if far:
+                yield Misconfiguration(
+                    "no-tunnel-across-router",
+                    f"IPPool {pool} has ipipMode Never, but the nodes are in different subnets: "
+                    "without a tunnel, the router between them gets pods' packets and drops them.",
+                    f"Use a tunnel between subnets: podwire calicoctl patch ippool {pool} "
+                    '-p \'{"spec":{"ipipMode":"CrossSubnet"}}\'',
+                    far,
+                    is_local=False,
+                )
+
+
+def _spec(item: KVPair | None) -> Mapping[str, Any]:
+    spec = item.value.get("spec") if item is not None and isinstance(item.value, dict) else None
+    return spec if isinstance(spec, dict) else {}
+
+
+def _all(items: Mapping[str, KVPair], kind: str) -> dict[str, Mapping[str, Any]]:
+    prefix = resource_prefix(kind)
+    return {key[len(prefix) :]: _spec(items[key]) for key in items if key.startswith(prefix)}

@@ -1,0 +1,197 @@
+"""Finds the traffic that a node needs and that its firewall would drop: ``NodeState.blocked``."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+from weakref import WeakKeyDictionary
+
+from podwire.agents.kubelet.config import KUBELET_PORT
+from podwire.agents.node.control.dry_run import FORWARDED, INCOMING, OUTGOING, DryRun, Flow
+from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
+from podwire.emulator.net.stack.sock.tcp_state import State
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.agents.node.control.dry_run import Verdict
+    from podwire.emulator.host.control.node_state import Blocked
+    from podwire.emulator.net.stack.kernel import Kernel
+
+# Forwarding is evaluated for this many pairs of a pod and a port, and this many node ports.
+MAX_PORTS: Final = 32
+_PROTOCOLS: Final = {"tcp": TCP, "udp": UDP, "ipip": IPIP}
+_EPHEMERAL: Final = 49152
+# The port that pods are assumed to connect to.
+_HTTPS: Final = 443
+_SERVERS: Final = {"controlplane": ("the API server", "api"), "etcd": ("etcd", "routes")}
+# kube-proxy rejects the ports of Services without endpoints.
+_KUBE_PROXY_RULES: Final = r"-A KUBE-(SERVICES|EXTERNAL-SERVICES|PROXY-FIREWALL) "
+
+
+class _Need(NamedTuple):
+    """Traffic between this node and ``peers``; ``role`` says which end starts it."""
+
+    purpose: str
+    affects: str
+    protocol: str
+    port: int
+    role: str
+    peers: Mapping[int, str]
+
+
+_cache: Final[WeakKeyDictionary[Kernel, tuple[object, list[Blocked]]]] = WeakKeyDictionary()
+
+
+def blocked(
+    config: NodeConfig,
+    kernel: Kernel,
+    machines: Mapping[int, str],
+    node_ports: Sequence[tuple[str, int]],
+) -> list[Blocked]:
+    """Return the blocked traffic; the result is reused until the kernel or the inputs change.
+
+    ``machines`` are the names of all machines by address.
+    """
+    if not config.has_kubelet:
+        return []
+    pods = _pod_ports(kernel)
+    key = (kernel.generation, len(machines), tuple(node_ports), pods)
+    known = _cache.get(kernel)
+    if known is None or known[0] != key:
+        check = _Check(config, kernel)
+        for need in _needs(config, kernel, machines, node_ports):
+            check.local(need)
+        check.forwarded(pods)
+        known = _cache[kernel] = (key, list(check.found.values()))
+    return known[1]
+
+
+def _pod_ports(kernel: Kernel) -> list[tuple[int, str, int]]:
+    """Return the address, protocol and port of each pod's servers, and port 0 for each pod."""
+    found = []
+    for name in kernel.netns_names():
+        ns = kernel.netns(name)
+        ips = [each.ip for each in ns.addrs() if each.dev != "lo"] if ns is not kernel.root else []
+        for ip in ips[:1]:
+            found.append((ip, "tcp", 0))
+            found += [
+                (ip, proto, info.local.port)
+                for proto, info, _ in ns.sockets.sockets()
+                if proto == "tcp" and info.state is State.LISTEN and info.local.ip in (0, ip)
+            ]
+    return found[:MAX_PORTS]
+
+
+def _needs(
+    config: NodeConfig,
+    kernel: Kernel,
+    machines: Mapping[int, str],
+    node_ports: Sequence[tuple[str, int]],
+) -> Iterator[_Need]:
+    network, known = config.pod_network, config.topology.by_name
+    nodes = {
+        ip: name
+        for ip, name in machines.items()
+        if name != config.name and (name not in known or known[name].kind == "node")
+    }
+    for relay in config.relays if config.emulates_control else ():
+        if relay.name in _SERVERS and not (relay.name == "etcd" and network.discovers_nodes):
+            server = {relay.ip: relay.name}
+            yield _Need(*_SERVERS[relay.name], "tcp", relay.port, "client", server)
+            if relay.name == "controlplane":
+                yield _Need("the kubelet", "kubelet", "tcp", KUBELET_PORT, "server", server)
+    for protocol, port in node_ports[:MAX_PORTS]:
+        if protocol in _PROTOCOLS:
+            callers = nodes or {config.gateway: ""}
+            yield _Need("node ports", "node-ports", protocol, port, "translated", callers)
+    for each in network.traffic():
+        if each.carries_pods or config.emulates_control or network.discovers_nodes:
+            affects = "pods" if each.carries_pods else "routes"
+            yield _Need(each.purpose, affects, each.protocol, each.port, "peer", nodes)
+    used = {route.dev for route in kernel.root.routes()}
+    for link in kernel.root.links():
+        if link.name in used and link.kind == "vxlan":
+            yield _Need(f"{network.name}'s VXLAN", "pods", "udp", link.port, "tunnel", nodes)
+        elif link.name in used and link.kind == "ipip":
+            yield _Need("IP in IP", "pods", "ipip", 0, "tunnel", nodes)
+
+
+class _Check:
+    def __init__(self, config: NodeConfig, kernel: Kernel) -> None:
+        self._config = config
+        self._root = kernel.root
+        self._run = DryRun(kernel.root.netfilter)
+        network = config.pod_network
+        patterns = (_KUBE_PROXY_RULES, network.intended_drops, *network.policy_drops.values())
+        self._intended = "|".join(filter(None, patterns))
+        self.found: dict[tuple[str, str, int, str, str], Blocked] = {}
+
+    def local(self, need: _Need) -> None:
+        """Evaluate each packet that the node sends or receives for a need."""
+        own, proto, port = self._config.ip, _PROTOCOLS[need.protocol], need.port
+        nic = "lo" if own in need.peers else self._config.machine.nic.name
+        other = _EPHEMERAL if proto == TCP or need.role != "peer" else port
+        # After destination NAT, the packets of a node port are forwarded to a pod.
+        entry = INCOMING[:1] if need.role == "translated" else INCOMING
+        flows = []
+        if need.role != "client":
+            flows.append(Flow(entry, proto, 0, own, other, port, nic))
+            if proto == TCP and need.role != "translated":
+                flows.append(Flow(OUTGOING, proto, own, 0, port, other, "", nic, True))
+        if need.role in ("client", "peer", "tunnel"):
+            flows.append(Flow(OUTGOING, proto, own, 0, other, port, "", nic))
+            if proto == TCP:
+                flows.append(Flow(INCOMING, proto, 0, own, port, other, nic, "", True))
+        for flow in flows:
+            field, direction = ("src", "in") if flow.in_dev else ("dst", "out")
+            for verdict, ips in self._run.verdicts(flow, field, need.peers):
+                names = [need.peers[ip] for ip in ips] if len(ips) < len(need.peers) else []
+                self._add(need, direction, verdict, names)
+
+    def forwarded(self, pods: Sequence[tuple[int, str, int]]) -> None:
+        """Evaluate connections between the node's pods and a pod on another node."""
+        root, cidr = self._root, self._config.pod_network.pod_cidr
+        remote = next(
+            (
+                route.dst.network + 2
+                for route in root.routes()
+                if route.gateway is not None and route.dst.network in cidr
+            ),
+            cidr.network + (1 << 32 - cidr.length) - 2,
+        )
+        outside = root.route_output(remote)
+        for ip, protocol, port in pods:
+            inside = root.route_output(ip)
+            if inside is None or outside is None or not inside.dev:
+                continue
+            ends = [(remote, outside.dev, _EPHEMERAL), (ip, inside.dev, port)]
+            if not port:
+                ends = [(ip, inside.dev, _EPHEMERAL), (remote, outside.dev, _HTTPS)]
+            for is_reply in (False, True):
+                (src, in_dev, sport), (dst, out_dev, dport) = ends[::-1] if is_reply else ends
+                flow = Flow(FORWARDED, TCP, src, dst, sport, dport, in_dev, out_dev, is_reply)
+                if (verdict := self._run.verdict(flow)) is not None:
+                    need = _Need("forwarded packets", "forwarding", protocol, 0, "", {})
+                    self._add(need, "forward", verdict, [])
+                    break
+
+    def _add(self, need: _Need, direction: str, verdict: Verdict, peers: list[str]) -> None:
+        rule = verdict.text
+        if re.search(self._intended, rule):
+            return
+        key = (need.purpose, need.protocol, need.port, direction, rule)
+        if (known := self.found.get(key)) is not None:
+            known["peers"] = sorted({*known["peers"], *peers}) if known["peers"] and peers else []
+            return
+        self.found[key] = {
+            "purpose": need.purpose,
+            "affects": need.affects,
+            "protocol": need.protocol,
+            "port": need.port,
+            "direction": direction,
+            "peers": peers,
+            "rule": rule,
+            "repair": verdict.repair,
+        }

@@ -1,0 +1,46 @@
+"""Reads what obstructs a node: its firewall, failed daemons, impaired links and bad settings."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from podwire.emulator.net.addr import parse_ip
+
+if TYPE_CHECKING:
+    from podwire.agents.node.links import Links
+    from podwire.agents.node.services import Services
+    from podwire.emulator.host.control.node_state import DaemonFault, ImpairedLink, Misconfigured
+
+
+def daemon_faults(services: Services) -> list[DaemonFault]:
+    """Return the daemons that are not running, hang or are slow."""
+    found: list[DaemonFault] = []
+    programs = services.faults.programs
+    for name, unit in services.units.items():
+        if unit.gate.is_healthy:
+            continue
+        if name in programs.held and not programs.is_crashed(name):
+            state = "no-pod"
+        elif unit.gate.is_dead:
+            state = "stopped" if unit.is_stopped else "crashed"
+        else:
+            state = "slow" if unit.gate.is_open else "hung"
+        delay_s = 0.0 if unit.fault is None else unit.fault.delay_s
+        found.append({"daemon": name, "state": state, "delay_s": delay_s})
+    return found
+
+
+def impaired_links(links: Links) -> list[ImpairedLink]:
+    """Return the impairments of the NIC, each with the machines that it applies to."""
+    found: dict[str, ImpairedLink] = {}
+    for address, impairment in links.faults().items():
+        effect = impairment.describe()
+        link = found.setdefault(effect, {"peers": [], "effect": effect, "loss": impairment.loss})
+        link["peers"].append(links.machines[parse_ip(address)])
+    return list(found.values())
+
+
+def misconfigurations(services: Services) -> list[Misconfigured]:
+    """Return the settings that the pod network considers unworkable."""
+    found = () if services.pods is None else services.pods.misconfigurations()
+    return [cast("Misconfigured", {**each._asdict(), "peers": [*each.peers]}) for each in found]

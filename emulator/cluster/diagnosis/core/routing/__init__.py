@@ -1,0 +1,1 @@
+"""Explains why nodes do not reach each other: machines, links, firewalls, daemons, sessions."""

@@ -1,0 +1,133 @@
+"""Finds machines, links and daemons that are down or slow."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
+    API_SERVER,
+    ETCD,
+    Breaks,
+    Obstacle,
+    listed,
+    on_node,
+    sides,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+
+_STATES: Final = {"crashed": "has crashed", "powered-off": "has no power", "hung": "hangs"}
+_SERVERS: Final = {
+    API_SERVER: ("The API server", "pods, Services and their rules on nodes are not updated"),
+    ETCD: ("etcd", "no change of an object, a subnet or a route can be stored"),
+}
+_DAEMON_STATES: Final = {
+    "stopped": "is stopped",
+    "crashed": "is down",
+    "hung": "hangs",
+    "no-pod": "has no running pod",
+}
+_DAEMONS: Final = {
+    "kube-proxy": (Breaks.SERVICES, "the node's rules do not follow Services and their endpoints"),
+    "kubelet": (Breaks.KUBELET, "no pod starts there and the node becomes NotReady"),
+}
+_NETWORK_DAEMON: Final = (Breaks.ROUTES, "the node's pod network is not kept up to date")
+
+
+def failed_machines(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the nodes and servers that do not respond, or only slowly."""
+    known = evidence.topology.by_name
+    silent = dict(evidence.silent)
+    silent |= {name: "" for name in _SERVERS if name in known and known[name].state in _STATES}
+    if evidence.api_error and not silent.keys() & _SERVERS.keys():
+        silent[API_SERVER] = evidence.api_error
+    for name, reason in silent.items():
+        state = known[name].state if name in known else "running"
+        if name in evidence.slow or (name in evidence.starting and name not in _SERVERS):
+            continue
+        label, consequence = _SERVERS.get(name, (name, "it and its pods are unreachable"))
+        cause = f"{label} {_STATES.get(state, 'does not respond')}, so {consequence}."
+        remedy = f"Restore it: podwire heal {name}"
+        if state not in _STATES or name not in evidence.healable:
+            remedy = f"Start or resume its process; its log may say why: podwire logs {name}"
+        effects = (reason,) if state not in _STATES else ()
+        subject = Subject("Machine", name)
+        finding = Finding("machine-down", Depth.MACHINE, cause, remedy, subject, effects, name)
+        yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+    for name, pause_s in evidence.slow.items():
+        label = _SERVERS.get(name, (name,))[0]
+        cause = f"{label} is slow: it pauses for {pause_s:g} s at a time, which delays its replies."
+        remedy, subject = f"Restore it: podwire heal {name}", Subject("Machine", name)
+        finding = Finding("machine-slow", Depth.MACHINE, cause, remedy, subject, node=name)
+        yield Obstacle(finding, Breaks.NOTHING, frozenset([name]))
+
+
+def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacle]:
+    """Yield the NICs that are down and the impaired links, except those to ``failed`` machines."""
+    pairs: dict[tuple[str, bool], list[tuple[str, str]]] = {}
+    for name, node in evidence.nodes.items():
+        machine = evidence.topology.by_name.get(name)
+        nic = machine.nic.name if machine is not None and machine.interfaces else ""
+        if any(d["name"] == nic and not d["up"] for d in node["namespaces"][0]["devices"]):
+            cause = f"{name}'s {nic} is down, so the node and its pods reach no other machine."
+            command = on_node(name, [f"ip link set {nic} up"])
+            remedy = f"Set it up, then restore the routes through it: {command}"
+            subject = Subject("Machine", name)
+            finding = Finding("nic-down", Depth.LINK, cause, remedy, subject, node=name)
+            yield Obstacle(finding, Breaks.EVERYTHING, frozenset([name]))
+        for link in node["links"] if name not in failed else ():
+            found = pairs.setdefault((link["effect"], link["loss"] == 100), [])
+            found += [(name, peer) for peer in link["peers"] if peer not in failed]
+    machines = {each.name for each in evidence.topology.machines if each.interfaces} - failed
+    machines -= {each.name for each in evidence.topology.of_kind("gateway")}
+    for (effect, is_cut), found in pairs.items():
+        for near, far in sides(found):
+            is_isolated = len(far) > 1 and machines <= near | far
+            others = "all other machines" if is_isolated else listed(far, "machines")
+            consequence = ", so no packet passes between them" if is_cut else ""
+            first = min(near)
+            finding = Finding(
+                "link-cut" if is_cut else "link-impaired",
+                Depth.LINK,
+                f"The link between {listed(near, 'machines')} and {others} {effect}{consequence}.",
+                "Restore the link; this command ends all injected faults: podwire heal",
+                Subject("Machine", first),
+                node=first,
+                peer=min(far) if len(far) == 1 else "",
+            )
+            yield Obstacle(finding, Breaks.EVERYTHING if is_cut else Breaks.NOTHING, near, far)
+
+
+def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
+    """Yield the daemons that do not work; nodes with the same fault share a finding."""
+    groups: dict[tuple[str, str, float], list[str]] = {}
+    for name, node in evidence.nodes.items():
+        if name not in evidence.starting:
+            for each in node["daemon_faults"]:
+                groups.setdefault((each["daemon"], each["state"], each["delay_s"]), []).append(name)
+    for (daemon, state, delay_s), names in groups.items():
+        breaks, consequence = _DAEMONS.get(daemon, _NETWORK_DAEMON)
+        predicate = _DAEMON_STATES.get(state, f"is slow by {delay_s:g} s")
+        if state == "slow":
+            breaks, consequence = Breaks.NOTHING, "changes take effect late"
+        first = names[0]
+        command = f"podwire heal {first}/{daemon}"
+        if state == "stopped":
+            command = on_node(first, [f"systemctl start {daemon}"])
+        remedy = f"Restore it{' on each node, as in' if names[1:] else ''}: {command}"
+        if state == "no-pod":
+            remedy = "Check its DaemonSet and pods: kubectl get daemonsets,pods -A -o wide"
+        who = f"{daemon} on {listed(names)}" if names[1:] else f"{first}'s {daemon}"
+        finding = Finding(
+            f"daemon-{state}",
+            Depth.DAEMON,
+            f"{who} {predicate}, so {consequence}.",
+            remedy,
+            Subject("Machine", first),
+            node=first,
+        )
+        yield Obstacle(finding, breaks, frozenset(names), daemon=daemon)

@@ -1,0 +1,95 @@
+"""A finding with its extent, which decides what else it explains."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from enum import Flag, auto
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+
+API_SERVER: Final = "controlplane"
+ETCD: Final = "etcd"
+# A sentence lists this many names.
+MAX_NAMES: Final = 3
+
+
+class Breaks(Flag):
+    """What an obstacle disrupts."""
+
+    NOTHING = 0
+    # The packets of pods between nodes.
+    PODS = auto()
+    # The exchange of routes.
+    ROUTES = auto()
+    # The updates of the rules for Services.
+    SERVICES = auto()
+    # The reports of the kubelet, so that the node's pods become unready.
+    KUBELET = auto()
+    EVERYTHING = PODS | ROUTES | SERVICES | KUBELET
+
+
+@dataclass(slots=True)
+class Obstacle:
+    """A fault between ``nodes`` and ``peers``; without peers, between them and all machines.
+
+    ``daemon`` is set if the fault is a daemon's, and ``pods`` are the namespaces and names of the
+    pods that cannot start because of it.
+    """
+
+    finding: Finding
+    breaks: Breaks
+    nodes: frozenset[str]
+    peers: frozenset[str] = frozenset()
+    daemon: str = ""
+    pods: frozenset[tuple[str, str]] = frozenset()
+
+    def separates(self, one: str, other: str) -> bool:
+        """Return whether it lies between two machines."""
+        return one != other and any(
+            near in self.nodes and (not self.peers or far in self.peers)
+            for near, far in ((one, other), (other, one))
+        )
+
+    def add_effects(self, effects: Iterable[str]) -> None:
+        """Append consequences to the finding."""
+        merged = dict.fromkeys((*self.finding.effects, *effects))
+        self.finding = replace(self.finding, effects=tuple(merged))
+
+
+def listed(names: Collection[str], plural: str = "nodes") -> str:
+    """Return "a, b and c", or the first of many names and their number."""
+    ordered = sorted(names, key=lambda name: (len(name), name))
+    if len(ordered) > MAX_NAMES:
+        return f"{ordered[0]} and {len(ordered) - 1} other {plural}"
+    return in_order(ordered)
+
+
+def in_order(parts: Iterable[str]) -> str:
+    """Return "a, b and c", without repetitions."""
+    *first, last = dict.fromkeys(parts)
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+def on_node(node: str, commands: Iterable[str]) -> str:
+    """Return a command line for the host that runs commands on a node."""
+    lines = (f"sh -c '{each}'" if ";" in each or "&&" in each else each for each in commands)
+    return " && ".join(f"podwire exec {node} -- {each}" for each in dict.fromkeys(lines))
+
+
+def sides(pairs: Iterable[tuple[str, str]]) -> Iterator[tuple[frozenset[str], frozenset[str]]]:
+    """Cover pairs of machines with few pairs of groups: one node against 29 others is one."""
+    neighbours: dict[str, set[str]] = {}
+    for one, other in pairs:
+        neighbours.setdefault(one, set()).add(other)
+        neighbours.setdefault(other, set()).add(one)
+    while neighbours:
+        far = frozenset(neighbours[max(neighbours, key=lambda name: len(neighbours[name]))])
+        near = frozenset(name for name, others in neighbours.items() if others == far)
+        yield near, far
+        for name in far:
+            neighbours[name] -= near
+        neighbours = {name: each for name, each in neighbours.items() if each and name not in near}

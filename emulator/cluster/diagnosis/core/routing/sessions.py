@@ -1,0 +1,71 @@
+"""Attributes failed sessions to obstacles, or reports them by themselves."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
+    Breaks,
+    Obstacle,
+    listed,
+    on_node,
+    sides,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.host.control.node_state import Session
+
+# What a failed session with a server disrupts; all others spread routes.
+_SERVERS: Final = {"API": Breaks.SERVICES | Breaks.KUBELET, "etcd": Breaks.ROUTES}
+
+
+def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
+    """Add the sessions that are down to the effects of ``roots``, and yield the unexplained."""
+    failed: dict[str, dict[tuple[str, str], Session]] = {}
+    for name, node in evidence.nodes.items():
+        for each in node["sessions"]:
+            if not each["up"] and not evidence.starting & {name, each["peer"]}:
+                pair = name, each["peer"] or each["address"]
+                failed.setdefault(each["protocol"], {})[pair] = each
+    for protocol, sessions in failed.items():
+        daemon = next(iter(sessions.values()))["daemon"]
+        breaks = _SERVERS.get(protocol, Breaks.ROUTES)
+        candidates = [
+            root
+            for root in roots
+            if root.daemon in ("", daemon)
+            and (breaks & root.breaks or protocol.lower() in root.finding.cause.lower())
+        ]
+        by_root: dict[int, list[tuple[str, str]]] = {}
+        for pair in sessions:
+            found = (at for at, root in enumerate(candidates) if root.separates(*pair))
+            by_root.setdefault(next(found, -1), []).append(pair)
+        for at, pairs in by_root.items():
+            if at >= 0:
+                candidates[at].add_effects(f"{_down(protocol, *each)}." for each in sides(pairs))
+        for near, far in sides(by_root.get(-1, ())):
+            own = {pair: each for pair, each in sessions.items() if {*pair} <= near | far}
+            (name, _), session = max(own.items(), key=lambda item: bool(item[1]["error"]))
+            state = ": ".join(filter(None, (session["state"], session["error"])))
+            consequence = "changes do not arrive" if protocol in _SERVERS else "routes are missing"
+            finding = Finding(
+                "session-down",
+                Depth.SESSION,
+                f"{_down(protocol, near, far)} ({state}), so {consequence}.",
+                "Compare the settings of both ends, and read the log: "
+                + on_node(name, [f"journalctl -u {session['daemon']}"]),
+                Subject("Machine", min(near & evidence.nodes.keys(), default=name)),
+                node=min(near & evidence.nodes.keys(), default=name),
+                peer=min(far) if len(far) == 1 else "",
+            )
+            yield Obstacle(finding, breaks, near, far)
+
+
+def _down(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:
+    if len(near) == len(far) == 1:
+        return f"The {protocol} session between {listed(near | far)} is down"
+    return f"The {protocol} sessions of {listed(near)} with {listed(far, 'peers')} are down"

@@ -1,0 +1,37 @@
+"""Diagnoses a running cluster, without the findings that vanish as it converges."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core import causes
+from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+
+# Daemons apply a change within this time.
+SETTLE_S: Final = 1.0
+
+
+async def settled_findings(
+    api: RestClient,
+    fetch_status: Callable[[], Awaitable[ClusterStatus]],
+    transport: Connector = UNIX_SOCKETS,
+) -> tuple[list[Finding], Evidence]:
+    """Return the findings and their evidence; it looks twice if a finding may be transient."""
+    evidence = await gather(api, await fetch_status(), transport)
+    first = causes.diagnose(evidence)
+    if causes.lasting(first, ()) == first:
+        return first, evidence
+    await asyncio.sleep(SETTLE_S)
+    evidence = await gather(api, await fetch_status(), transport)
+    return causes.lasting(causes.diagnose(evidence), first), evidence
