@@ -55,6 +55,8 @@ services:
       - --listen-client-urls=http://${PODWIRE_SUBNET:-10.10}.64.51:2379
     volumes:
       - etcd:/var/lib/etcd
+      # For the socket at which it accepts "podwire crash etcd".
+      - cluster:/var/lib/podwire
     networks:
       segment: {ipv4_address: "${PODWIRE_SUBNET:-10.10}.64.51"}
 

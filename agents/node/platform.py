@@ -105,4 +105,5 @@ class ProcessPlatform:
 
     def halt(self) -> None:
         """See ``Platform``."""
+        self._env.before_halt()
         os.kill(os.getpid(), signal.SIGKILL)

@@ -213,6 +213,7 @@ def _run(arguments: list[str]) -> int:
         return 2
     if chosen != "doctor":  # which reports it among its findings
         check_variable()
+    args.command_line = arguments
     return subcommand.run(args)
 
 

@@ -47,6 +47,8 @@ class RoleEnv:
     gathers: bool = False
     # Closed while a fault stops this daemon alone.
     gate: Gate = field(default_factory=Gate)
+    # Called before a crashing node kills its process; it does not return if the process must stay.
+    before_halt: Callable[[], None] = lambda: None
 
     def ready(self, info: str = "") -> None:
         """Report that clients can use this role; ``info`` is for the log."""

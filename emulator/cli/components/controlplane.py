@@ -55,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
         async def component(env: RoleEnv) -> None:
             await _serve(plan, config, env)
 
-        return run_in_terminal(component, "controlplane", directory)
+        return run_in_terminal(component, "controlplane", directory, args.command_line)
 
 
 async def _serve(plan: ClusterPlan, config: ControlPlaneConfig, env: RoleEnv) -> None:

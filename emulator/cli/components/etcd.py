@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import dataclasses
 import functools
 import logging
 import os
@@ -78,7 +80,9 @@ def run(args: argparse.Namespace) -> int:
     from podwire.emulator.host.sockets.health import answering_health_checks
 
     return run_component(
-        answering_health_checks(functools.partial(_serve, options, "open" in given)),
+        answering_health_checks(
+            functools.partial(_serve, options, "open" in given, args.command_line)
+        ),
         name="etcd",
         on_ready=lambda _: None,
         # The log has the error already.
@@ -86,13 +90,27 @@ def run(args: argparse.Namespace) -> int:
     )
 
 
-async def _serve(options: Options, is_open: bool, env: RoleEnv) -> Any:
+async def _serve(options: Options, is_open: bool, command_line: list[str], env: RoleEnv) -> Any:
+    from podwire.emulator.cli.components.fault_switch import FaultSwitch
+    from podwire.emulator.cluster.state.switches import etcd_switch
     from podwire.etcd.server.daemon import run_etcd
 
     _direct_log(options)
     for note in options.notes:
         env.log.info("%s", note)
-    await run_etcd(options.config, env.guarded_as(is_open=is_open, option="podwire etcd --open"))
+    switch = FaultSwitch("etcd", command_line, env.log)
+
+    def ready(info: str) -> None:
+        # Only now are the addresses known to be this server's.
+        config = options.config
+        for host, port, *_ in config.listen_at or [(config.listen_host, config.listen_port)]:
+            if port:
+                switch.listen(etcd_switch(host, port))
+        env.on_ready(info)
+
+    guarded = env.guarded_as(is_open=is_open, option="podwire etcd --open")
+    with contextlib.closing(switch):
+        await run_etcd(options.config, dataclasses.replace(guarded, on_ready=ready))
 
 
 def _direct_log(options: Options) -> None:

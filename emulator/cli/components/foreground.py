@@ -15,11 +15,13 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents import networks
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.components.etcd_access import add_etcd_access_options, etcd_access
+from podwire.emulator.cli.components.fault_switch import FaultSwitch
 from podwire.emulator.cli.lifecycle.up import add_open_option, name_file_in_errors, read_file
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
 from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.switches import switch_of
 from podwire.emulator.cluster.supervisor.lifetime import CHECK_INTERVAL_S
 from podwire.emulator.cluster.supervisor.process import run_component
 from podwire.emulator.host.sockets.health import answering_health_checks
@@ -27,7 +29,7 @@ from podwire.emulator.net.addr import is_port, parse_ip
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.cluster.supervisor.process import Component
@@ -142,17 +144,21 @@ def check_ip(flag: str, text: str) -> str:
     return text
 
 
-def run_in_terminal(component: Component, name: str, directory: ClusterDirectory) -> int:
+def run_in_terminal(
+    component: Component, name: str, directory: ClusterDirectory, command_line: Sequence[str]
+) -> int:
     """Run a component until Ctrl-C or until its directory is removed; its log goes to stderr."""
 
     def failed(error: str) -> None:
         """Do nothing: the log has the error already."""
 
     async def run(env: RoleEnv) -> None:
-        async with asyncio.TaskGroup() as group:
-            watch = group.create_task(_check_directory(directory), name="directory")
-            await component(env)
-            watch.cancel()
+        with contextlib.closing(FaultSwitch(name, command_line, env.log, directory)) as switch:
+            switch.listen(switch_of(directory.path, name))
+            async with asyncio.TaskGroup() as group:
+                watch = group.create_task(_check_directory(directory), name="directory")
+                await component(dataclasses.replace(env, before_halt=switch.take_effect))
+                watch.cancel()
 
     component_with_health = answering_health_checks(run)
     return run_component(

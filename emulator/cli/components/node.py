@@ -69,7 +69,7 @@ def run(args: argparse.Namespace) -> int:
         async def component(env: RoleEnv) -> None:
             await _join(plan, node, args.wait, env)
 
-        return run_in_terminal(component, node.spec.name, directory)
+        return run_in_terminal(component, node.spec.name, directory, args.command_line)
 
 
 def place(plan: ClusterPlan, args: argparse.Namespace) -> NodePlan:

@@ -107,7 +107,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
         if each.unmatched:
             value["unmatched"] = [*each.unmatched]
     if status["supervisor"] is None:
-        status["topology"]["faults"] = [each.to_json() for each in active]
+        status["topology"]["faults"][:0] = [each.to_json() for each in active]
     return status
 
 

@@ -3,12 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.cluster.client.status import check_api_server, supervisor_of
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.status import (
+    HANGING_AFTER_S,
+    check_api_server,
+    fetch_status,
+    machines_of,
+    supervisor_of,
+)
 from podwire.emulator.cluster.faults.injector import Injector
 from podwire.emulator.cluster.faults.stores import FileStore
+from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -16,6 +25,9 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.kube.client.resource import Resource
     from podwire.emulator.net.faults import ProcessFault
+
+# How often separately started components are queried while they restart.
+POLL_S: Final = 0.1
 
 
 def injector_of(status: ClusterStatus) -> Injector:
@@ -30,12 +42,54 @@ def injector_of(status: ClusterStatus) -> Injector:
         async with RestClient(KubeConfig.from_file(status["kubeconfig"])) as client:
             return (await client.list(resource)).items
 
-    return Injector(status, FileStore(Path(status["directory"])), _Supervised(status), list_objects)
+    processes = _Separate(status) if status["supervisor"] is None else _Supervised(status)
+    return Injector(status, FileStore(Path(status["directory"])), processes, list_objects)
 
 
 def failed_servers(status: ClusterStatus) -> str:
     """Name the failed servers, without which no node becomes ready; "" if both work."""
     return " and ".join(name for name in ("etcd", "controlplane") if status[name].get("fault"))
+
+
+class _Separate:
+    """Has separately started components apply their own faults; see ``ProcessControl``."""
+
+    def __init__(self, status: ClusterStatus) -> None:
+        self._status = status
+
+    async def fail(self, fault: ProcessFault) -> None:
+        await self._ask(fault.machine, fail=fault.kind, delay_s=fault.delay_s)
+
+    async def heal(self, names: Sequence[str]) -> None:
+        await asyncio.gather(*(self._ask(name, heal=True) for name in names))
+        while True:
+            # No component responds while all of them restart.
+            with contextlib.suppress(UsageError):
+                status = await fetch_status(self._status["name"])
+                entries = (status["etcd"], status["controlplane"], *machines_of(status))
+                ready = {each["name"] for each in entries if each.get("ready") or each.get("fault")}
+                if ready >= {*names} or (failed_servers(status) and ready >= {"etcd"} & {*names}):
+                    return
+            await asyncio.sleep(POLL_S)
+
+    async def _ask(self, name: str, **request: object) -> None:
+        switch: Path | None = switch_of(Path(self._status["directory"]), name)
+        if name == "etcd":
+            switch = find_etcd_switch(self._status["etcd"]["endpoints"])
+        try:
+            async with asyncio.timeout(HANGING_AFTER_S):
+                if switch is not None and await ask(switch, **request) is not None:
+                    return
+        except TimeoutError:
+            raise PodwireError(
+                f"{name} has not responded for {HANGING_AFTER_S:.0f} s; if it is suspended "
+                "(Ctrl-Z), resume it with 'fg', and the request will take effect"
+            ) from None
+        command = name if name in ("etcd", "controlplane") else "node"
+        raise UsageError(
+            f"{name} is not running, or was not started by 'podwire {command}' with this "
+            "PODWIRE_HOME; stop or suspend it in its own terminal or container"
+        )
 
 
 class _Supervised:

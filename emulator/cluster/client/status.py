@@ -7,6 +7,7 @@ containers, have none: their status is assembled from their control sockets in `
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -18,6 +19,7 @@ from podwire.emulator.cluster.state.directory import ClusterDirectory
 from podwire.emulator.cluster.state.home import cluster_directory, home
 from podwire.emulator.cluster.state.sockets import CONTROL_SUFFIX
 from podwire.emulator.cluster.state.stored import has_state, how_to_go_on
+from podwire.emulator.cluster.state.switches import ask, find_etcd_switch, switch_of
 from podwire.emulator.cluster.supervisor.laptop import LAPTOP
 from podwire.emulator.cluster.supervisor.lifetime import Lifetime
 from podwire.emulator.cluster.supervisor.live_topology import with_state
@@ -28,8 +30,8 @@ from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.supervisor import SupervisorClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.net.addr import parse_ip
-from podwire.emulator.net.faults import ProcessFault
-from podwire.emulator.net.topology import Machine, State, Topology
+from podwire.emulator.net.faults import ProcessFault, machine_faults
+from podwire.emulator.net.topology import ActiveFault, Machine, State, Topology
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -121,7 +123,7 @@ def supervisor_of(status: ClusterStatus) -> SupervisorClient:
     """Connect to the supervisor; raises UsageError if the components were started separately."""
     if status["supervisor"] is None:
         raise UsageError(
-            "the components of this cluster were started separately: stop, suspend (Ctrl-Z) or "
+            "the components of this cluster were started separately: stop or "
             "start each one in its terminal or container, and add a node with 'podwire node'"
         )
     return SupervisorClient(ClusterDirectory(status["name"]).supervisor_socket)
@@ -187,7 +189,8 @@ async def _status_of_components(name: str, directory: Path, sockets: Path) -> Cl
     """Query every control socket; a component whose socket does not answer has died."""
     paths = _control_sockets(sockets)
     allow_connections(len(paths))
-    responses = dict(zip(paths, await asyncio.gather(*map(_request, paths)), strict=True))
+    requests = (_request(path, switch_of(directory, path.stem)) for path in paths)
+    responses = dict(zip(paths, await asyncio.gather(*requests), strict=True))
     if not any(responses.values()):
         if has_state(directory):
             raise UsageError(f"cluster {name!r} is not running: {how_to_go_on(directory)}")
@@ -217,19 +220,21 @@ async def _status_of_components(name: str, directory: Path, sockets: Path) -> Cl
         endpoints = entry.pop("etcd_endpoints", endpoints)
         network = entry.pop("network", network)
     ranges = {key: plane.pop(key, "") for key in ("pod_cidr", "service_cidr")}
-    topology = _topology_of(plane, nodes)
+    etcd = {"name": "etcd", "endpoints": endpoints, **await _etcd_process(endpoints)}
+    topology = _topology_of(etcd, plane, nodes)
     clients = {machine.name for machine in topology.of_kind("client")}
     empty = {"name": "controlplane", "ip": "", "underlay": "", "server": "", "pid": 0}
     document = {
         "name": name,
-        "up": bool(plane) and all(entry["ready"] for entry in (plane, *nodes)),
+        "up": bool(plane)
+        and all(entry["ready"] or entry.get("fault") for entry in (plane, *nodes)),
         "directory": str(directory),
         "kubeconfig": str(directory / "kubeconfig"),
         "network": network,
         **ranges,
         "supervisor": None,
         **Lifetime().status(),
-        "etcd": {"name": "etcd", "endpoints": endpoints},
+        "etcd": etcd,
         "controlplane": {**empty, "ready": False, **counted, **plane},
         "nodes": [node for node in nodes if node["name"] not in clients],
         "clients": [node for node in nodes if node["name"] in clients],
@@ -238,7 +243,19 @@ async def _status_of_components(name: str, directory: Path, sockets: Path) -> Cl
     return cast("ClusterStatus", document)
 
 
-def _topology_of(plane: dict[str, Any], nodes: list[dict[str, Any]]) -> Topology:
+async def _etcd_process(endpoints: list[str]) -> dict[str, Any]:
+    """Return the process fields of a ``podwire etcd`` with this home; none for any other etcd."""
+    if switch := find_etcd_switch(endpoints):
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+                if state := await ask(switch):
+                    return {"ready": True, "restarts": 0, "last_exit": "", **state}
+    return {}
+
+
+def _topology_of(
+    etcd: dict[str, Any], plane: dict[str, Any], nodes: list[dict[str, Any]]
+) -> Topology:
     """Combine the parts of the topology that the components report, and remove them there."""
     planned = Topology.from_json(plane.pop("topology")) if "topology" in plane else Topology()
     machines = [*planned.of_kind("gateway", "server")]
@@ -248,17 +265,22 @@ def _topology_of(plane: dict[str, Any], nodes: list[dict[str, Any]]) -> Topology
         known = planned.by_name.get(name) or Machine(name, "node", ())
         machines.append(Machine.from_json(reported) if reported else known)
         states[name] = "running" if node["ready"] else "starting" if node["pid"] else "crashed"
-    return with_state(replace(planned, machines=tuple(machines)), states, ())
+    faults = map(ActiveFault, machine_faults((etcd, plane, *nodes)))
+    return with_state(replace(planned, machines=tuple(machines)), states, faults)
 
 
 def _control_sockets(folder: Path) -> list[Path]:
     return sorted(folder.glob(f"*{CONTROL_SUFFIX}"))
 
 
-async def _request(path: Path) -> dict[str, Any] | None:
+async def _request(path: Path, switch: Path) -> dict[str, Any] | None:
     """A component's own status, or None if it does not answer."""
     try:
-        async with asyncio.timeout(RESPONSE_TIMEOUT_S), ServerClient(path) as client:
-            return dict(await client.status())
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
+            state = await ask(switch) or {}
+            if state.get("fault") or state.get("pause_s"):
+                return state
+            async with ServerClient(path) as client:
+                return {**state, **await client.status()}
     except (PodwireError, OSError):
         return None

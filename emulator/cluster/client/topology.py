@@ -59,6 +59,6 @@ async def events_of(cluster: str) -> AsyncGenerator[events.Event]:
 
 
 async def _assembled(status: ClusterStatus) -> Topology:
-    """Return the topology of separately started components; their status lacks the faults."""
-    faults = tuple(await active_faults(status))
-    return replace(Topology.from_json(status["topology"]), faults=faults)
+    """Return the topology of separately started components; add link and program faults."""
+    topology = Topology.from_json(status["topology"])
+    return replace(topology, faults=(*await active_faults(status), *topology.faults))

@@ -26,10 +26,12 @@ CUTS: Final = "cuts.json"
 PROCESSES: Final = "processes.lock"
 # Present if the files are to be discarded when the cluster stops, for any reason.
 DISPOSABLE: Final = "disposable"
+# The sockets at which separately started components accept faults.
+SWITCHES: Final = "switches"
 # Everything that a cluster has in its directory; any other entry is never removed.
 CONTENTS: Final = frozenset(
     (*FOLDERS, RUN, CUTS, RECORD, DISPOSABLE, PROCESSES, "etcd", "kubeconfig", CLAIMING, CLAIMED)
-) | {NODE_IMAGES}
+) | {NODE_IMAGES, SWITCHES}
 # What a process leaves that is killed in ``replace_file``.
 _UNFINISHED: Final = re.compile(r"\.(.+)\.[0-9a-f]{16}")
 # Only a cluster has one of these; names such as "pki" or "logs" occur in any project.

@@ -41,9 +41,11 @@ def terminals(home: Path) -> Iterator[Terminals]:
     shared = ("--cluster", podwire.name, "--etcd-endpoints", etcd)
     try:
         opened.role("node-0", "node", "--name", "node-0", *shared)
-        opened.role("node-1", "node", "--name", "node-1", *shared)
-        opened.role("controlplane", "controlplane", *shared)
-        opened.role("etcd", "etcd", *etcd_flags(home / "etcd", etcd))
+        # These execute themselves again after a crash, which a preloaded process could not report.
+        command = (sys.executable, "-m", "podwire")
+        opened.open("node-1", *command, "node", "--name", "node-1", *shared)
+        opened.open("controlplane", *command, "controlplane", *shared)
+        opened.open("etcd", *command, "etcd", *etcd_flags(home / "etcd", etcd))
         podwire.env["KUBECONFIG"] = str(home / podwire.name / "kubeconfig")
         wait_for("all roles are ready", lambda: is_up(podwire))
         yield opened
@@ -126,6 +128,39 @@ def test_links_are_cut_and_healed_without_a_supervisor(terminals: Terminals) -> 
     assert "node-0 ↔ node-1 is cut" in podwire.podwire("status").out
     assert podwire.podwire("heal").out == "healed: node-0 ↔ node-1 is cut\n"
     assert podwire.node("node-0", *ping).code == 0
+
+
+def test_roles_fail_and_recover_in_their_terminals(terminals: Terminals) -> None:
+    podwire = terminals.podwire
+    ping = ("ping", "-c", "1", "-W", "0.3", "172.17.4.202")
+    for fault, state in (("hang", "hung"), ("poweroff", "powered-off")):
+        podwire.podwire(fault, "node-1")
+        status = podwire.status()
+        assert (status["nodes"][1]["fault"], status["nodes"][1]["ready"]) == (fault, False)
+        assert {each["name"]: each["state"] for each in status["topology"]["machines"]}[
+            "node-1"
+        ] == state
+        assert podwire.node("node-0", *ping, check=False).code == 1
+        assert f"(podwire {fault})" in terminals.screen("node-1").read_text()
+        assert (
+            "'podwire heal node-1' restores it"
+            in podwire.podwire("crash", "node-1", check=False).err
+        )
+        assert podwire.podwire("heal").out == "healed: node-1\n"
+        wait_for("node-1 responds", lambda: podwire.node("node-0", *ping, check=False).code == 0)
+    podwire.podwire("slow", "node-0", "--delay", "100ms")
+    podwire.podwire("crash", "node-1", "controlplane", "etcd")
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((f"{block()}.0.51", 2379))
+    status = podwire.status()
+    assert status["etcd"]["fault"] == status["controlplane"]["fault"] == "crash"
+    assert status["nodes"][0]["pause_s"] == 0.1
+    assert len(status["topology"]["faults"]) == 4
+    podwire.podwire("heal")
+    assert podwire.podwire("status", "etcd", "controlplane", "node-0", "node-1").code == 0
+    assert podwire.get("deployment", "web")["spec"]["replicas"] == 2
+    assert podwire.status()["etcd"]["pid"] == terminals.running["etcd"].pid
+    assert "healed; restarting" in terminals.screen("etcd").read_text()
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,84 @@
+"""The sockets at which separately started components accept faults, and their client.
+
+They are not control sockets, because they also respond while the component is crashed or frozen.
+A request and its response are one line of JSON each.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import socket
+from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import quote, urlsplit
+
+from podwire.emulator.base.control_frames import MAX_UNIX_PATH
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.cluster.state.contents import SWITCHES
+from podwire.emulator.cluster.state.home import home
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from pathlib import Path
+
+# A node's status with its Services is the longest response.
+MAX_RESPONSE_BYTES: Final = 16 << 20
+
+
+def switch_of(directory: Path, component: str) -> Path:
+    """Return the socket of the control plane or a node of the cluster in ``directory``."""
+    return directory / SWITCHES / component
+
+
+def etcd_switch(host: str, port: int) -> Path:
+    """Return the socket of the ``podwire etcd`` at this address, which belongs to no cluster."""
+    return home() / f".etcd-{quote('127.0.0.1' if host == 'localhost' else host, safe='')}-{port}"
+
+
+def find_etcd_switch(endpoints: Iterable[str]) -> Path | None:
+    """Return the socket of the ``podwire etcd`` that serves these URLs, or None."""
+    for url in map(urlsplit, endpoints):
+        host = url.hostname or ""
+        is_local = host == "localhost" or host.startswith("127.")
+        for each in (host, "0.0.0.0") if is_local else (host,):
+            if os.path.exists(path := etcd_switch(each, url.port or 0)):
+                return path
+    return None
+
+
+@contextlib.contextmanager
+def short_address(path: Path) -> Iterator[str]:
+    """Yield an address of a Unix socket that is valid even if its directory's path is long."""
+    if len(os.fsencode(path)) <= MAX_UNIX_PATH:
+        yield str(path)
+        return
+    directory = os.open(path.parent, os.O_RDONLY)
+    try:
+        yield f"/proc/self/fd/{directory}/{path.name}"
+    finally:
+        os.close(directory)
+
+
+async def ask(path: Path, **request: object) -> dict[str, Any] | None:
+    """Send a request, or none for the state; return None if the component is not running.
+
+    Raises UsageError if the component rejects the request.
+    """
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.setblocking(False)
+        try:
+            with short_address(path) as address:
+                connection.connect(address)
+            connection.sendall(json.dumps(request).encode() + b"\n")
+            reader, writer = await asyncio.open_unix_connection(
+                sock=connection.dup(), limit=MAX_RESPONSE_BYTES
+            )
+            with contextlib.closing(writer):
+                response: dict[str, Any] = json.loads(await reader.readline())
+        except (OSError, ValueError):
+            return None
+    if "error" in response:
+        raise UsageError(response["error"])
+    return response
