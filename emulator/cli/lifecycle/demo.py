@@ -42,15 +42,38 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--keep", action="store_true", help="keep the cluster running after the demo"
     )
+    parser.add_argument(
+        "--tmux",
+        action="store_true",
+        help="instead of running the steps, open a tmux session with one pane for each component "
+        "and a shell; the cluster is removed when the session ends",
+    )
+    parser.add_argument(
+        "--nodes", type=int, metavar="N", help="with --tmux: number of nodes, 1 to 6 (default: 3)"
+    )
+    parser.add_argument(
+        "--detach",
+        action="store_true",
+        help="with --tmux: leave the session in the background, and print how to attach to it",
+    )
 
 
 def run(args: argparse.Namespace) -> int:
+    if args.tmux and args.keep:
+        raise UsageError("--keep does not apply to --tmux: the cluster ends with the session")
+    if not args.tmux and (args.detach or args.nodes is not None):
+        raise UsageError("--nodes and --detach apply only with --tmux")
     # The demo ends with 'podwire down', which must not hit a cluster that it did not start.
     check_cluster_name(args.name)
     directory = ClusterDirectory(args.name)
     if directory.is_running():
         raise UsageError(f"cluster {args.name!r} is already running; choose another with --name")
     reject_existing(directory.path)
+    if args.tmux:
+        from podwire.emulator.cli.lifecycle.demo_panes import run_session
+
+        nodes = 3 if args.nodes is None else args.nodes
+        return run_session(args.name, args.network, nodes, detach=args.detach)
     with tempfile.TemporaryDirectory(prefix="podwire-demo-") as scratch:
         network = networks.find(args.network)
         demo = Demo(args.name, network, Path(scratch), keep=args.keep)

@@ -1,0 +1,243 @@
+"""podwire demo --tmux: runs each component of a cluster in a tmux pane, next to a shell.
+
+The session has a private tmux server, which reads no configuration file and shares nothing with the
+user's sessions.  Run as a program, this module waits until that server exits, and then cleans up.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from podwire.emulator.base.control_frames import MAX_UNIX_PATH
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.env import client_environment
+from podwire.emulator.cluster.client.kubectl_lookup import find_kubectl
+from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.cluster.spec.plan import make_plan, preferred_range
+from podwire.emulator.cluster.state.directory import ClusterDirectory
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.cluster.state.switches import ask, etcd_switch
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.spec.plan import ClusterPlan
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+
+# More panes are not legible on one screen.
+MAX_NODES: Final = 6
+START_TIMEOUT_S: Final = 90.0
+END_TIMEOUT_S: Final = 30.0
+POLL_S: Final = 0.1
+# Columns and lines until a terminal attaches.
+SIZE: Final = ("-x", "200", "-y", "60")
+# Files in the session's temporary directory; the second appears when a component exits.
+SOCKET: Final = "tmux"
+EXITED: Final = "exited"
+
+# The panes' scripts are constants: names and paths reach them only as arguments.
+_COMPONENT: Final = """
+exited=$1; shift; trap : INT
+while "$@"; : >"$exited"; echo 'Press Enter to start it again.'; do read -r line; done
+"""
+_SHELL: Final = """
+printf '%s\\n' "$1"; trap : INT; "${SHELL:-/bin/sh}"; exec "$2" -S "$3" kill-server
+"""
+
+
+class Tmux:
+    """The private tmux server of one session."""
+
+    def __init__(self, scratch: Path) -> None:
+        self.command = [shutil.which("tmux") or "tmux", "-S", str(scratch / SOCKET)]
+        # Inside another session, tmux would refuse to attach.
+        self._environment = {
+            name: value for name, value in os.environ.items() if name not in ("TMUX", "TMUX_PANE")
+        }
+
+    def run(self, *arguments: str, check: bool = True) -> str:
+        """Run one tmux command and return its output; raises PodwireError if it fails."""
+        # An argument that ends with a semicolon would end the command.
+        quoted = (f"{each[:-1]}\\;" if each.endswith(";") else each for each in arguments)
+        done = subprocess.run(
+            [*self.command, "-f", os.devnull, *quoted],
+            env=self._environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
+        if check and (done.returncode or done.stderr):
+            raise PodwireError(f"tmux {arguments[0]}: {done.stderr.strip()}")
+        return done.stdout.strip()
+
+    def add_pane(self, how: list[str], title: str, script: str, *arguments: str) -> str:
+        """Run a shell script in a pane that the tmux command ``how`` creates; return its ID."""
+        pane = self.run(*how, "-P", "-F", "#{pane_id}", "/bin/sh", "-c", script, "sh", *arguments)
+        # Unlike the title, the option cannot be overwritten by a shell's prompt.
+        self.run("set-option", "-p", "-t", pane, "@title", title)
+        self.run("select-pane", "-t", pane, "-T", title.replace("#", "##"))
+        return pane
+
+    def attach(self) -> int:
+        """Show the session in this terminal until it ends or is detached; return the exit code."""
+        return subprocess.call([*self.command, "attach"], env=self._environment)
+
+
+def run_session(name: str, network: str, nodes: int, *, detach: bool) -> int:
+    """Start the session of a cluster that does not exist yet; raises UsageError or PodwireError."""
+    if not 1 <= nodes <= MAX_NODES:
+        raise UsageError(f"--nodes must be between 1 and {MAX_NODES} with --tmux, got {nodes}")
+    if shutil.which("tmux") is None:
+        raise UsageError("--tmux needs tmux 3.0 or later; install it, as with 'apt install tmux'")
+    if not (detach or (os.isatty(0) and os.isatty(1))):
+        raise UsageError("--tmux needs a terminal; add --detach to start the session without one")
+    text = f"nodes: {nodes}\n"
+    spec = load_spec(text, name=name, network=network)
+    plan = make_plan(spec, cluster_directory(name), preferred_range(name))
+    scratch = _make_scratch()
+    tmux, cleaner = Tmux(scratch), None
+    print(f"starting cluster {name!r} in tmux", flush=True)
+    try:
+        (scratch / "cluster.yaml").write_text(text)
+        components = _components(plan, scratch)
+        panes: list[str] = []
+        for title, arguments in components.items():
+            how = (
+                ["split-window"] if panes else ["new-session", "-d", "-s", name, "-n", name, *SIZE]
+            )
+            command = (sys.executable, "-m", "podwire", *arguments)
+            panes.append(tmux.add_pane(how, title, _COMPONENT, str(scratch / EXITED), *command))
+            cleaner = cleaner or _start_cleaner(plan, scratch)
+            tmux.run("select-layout", "tiled")
+        _add_shell(tmux, _wait_until_up(plan, scratch, tmux, panes))
+    except BaseException:
+        tmux.run("kill-server", check=False)
+        if cleaner is None:
+            clean_up(name, scratch, plan.etcd_endpoints[0])
+        else:
+            cleaner.wait()
+        raise
+    assert cleaner is not None
+    code = 0 if detach else tmux.attach()
+    if tmux.run("list-sessions", check=False):
+        command_line = shlex.join(["tmux", *tmux.command[1:]])
+        print(f"cluster {name!r} is running in tmux")
+        print(f"attach: {command_line} attach\nend:    {command_line} kill-server")
+        return code
+    cleaner.wait()
+    print(f"cluster {name!r} is down")
+    return 0
+
+
+def _make_scratch() -> Path:
+    """Create the directory of tmux's socket, etcd's data and the cluster file."""
+    base = os.path.abspath(os.environ.get("TMUX_TMPDIR") or tempfile.gettempdir())
+    if len(os.fsencode(f"{base}/podwire-demo-12345678/{SOCKET}")) > MAX_UNIX_PATH:
+        base = "/tmp"
+    try:
+        return Path(tempfile.mkdtemp(prefix="podwire-demo-", dir=base))
+    except OSError as error:
+        raise UsageError(f"cannot create a directory in {base}: {error.strerror}") from None
+
+
+def _components(plan: ClusterPlan, scratch: Path) -> dict[str, list[str]]:
+    """Return the arguments of ``podwire`` for each pane's title."""
+    spec, url = plan.spec, plan.etcd_endpoints[0]
+    shared = [str(scratch / "cluster.yaml"), f"--cluster={spec.name}"]
+    shared += [f"--network={spec.network.name}", f"--etcd-endpoints={url}"]
+    urls = [f"--{kind}-client-urls={url}" for kind in ("listen", "advertise")]
+    names = [node.spec.name for node in plan.nodes]
+    return {
+        "etcd": ["etcd", f"--data-dir={scratch / 'etcd'}", *urls],
+        "controlplane": ["controlplane", *shared],
+        **{name: ["node", *shared, f"--name={name}"] for name in names},
+    }
+
+
+def _wait_until_up(plan: ClusterPlan, scratch: Path, tmux: Tmux, panes: list[str]) -> ClusterStatus:
+    """Return the status when all components are ready; raises PodwireError with their output."""
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while time.monotonic() < deadline and not (scratch / EXITED).exists():
+        with contextlib.suppress(UsageError):
+            status = asyncio.run(fetch_status(plan.spec.name))
+            if status["up"] and len(status["nodes"]) == len(plan.nodes):
+                return status
+        time.sleep(POLL_S)
+    screens = (tmux.run("capture-pane", "-p", "-J", "-t", pane).splitlines() for pane in panes)
+    last = "\n".join(line.rstrip() for lines in screens for line in lines[-2:])
+    raise PodwireError(
+        f"cluster {plan.spec.name!r} did not start; if its addresses are in use, choose another "
+        f"--name. The last lines of its panes:\n{last}"
+    )
+
+
+def _add_shell(tmux: Tmux, status: ClusterStatus) -> None:
+    variables = client_environment(status, os.environ)
+    # Where this installation has the command ``podwire``.
+    variables["PATH"] = os.pathsep.join((os.path.dirname(sys.executable), *os.get_exec_path()))
+    assignments = [f"{name}={value}" for name, value in variables.items()]
+    shell = ("/bin/sh", "-c", _SHELL, "sh", _suggestions(status), tmux.command[0], tmux.command[2])
+    tmux.run("set-option", "-g", "mouse", "on")
+    tmux.run("set-option", "-g", "pane-border-status", "top")
+    tmux.run("set-option", "-g", "pane-border-format", " #{@title} ")
+    how = ["split-window", "-f", "-v", "-l", "18"]
+    tmux.add_pane(how, "shell", 'exec env "$@"', *assignments, *shell)
+
+
+def _suggestions(status: ClusterStatus) -> str:
+    option = f"--name {status['name']}"
+    kubectl = "kubectl" if find_kubectl() else f"podwire kubectl {option}"
+    first, last = status["nodes"][0]["name"], status["nodes"][-1]["name"]
+    commands = (
+        f"{kubectl} create deployment web --image=nginx --replicas=3",
+        f"{kubectl} expose deployment web --port=80",
+        f"podwire trace {option} {first} web:80",
+        f"podwire poweroff {option} {last}",
+        f"podwire heal {option}",
+    )
+    return "\n  ".join(("Try these commands; 'exit' removes the cluster.", *commands))
+
+
+def _start_cleaner(plan: ClusterPlan, scratch: Path) -> subprocess.Popen[bytes]:
+    """Start the process that cleans up, however the session ends; it may outlive this one."""
+    return subprocess.Popen(
+        [sys.executable, "-m", __name__, plan.spec.name, str(scratch), plan.etcd_endpoints[0]],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        start_new_session=True,
+    )
+
+
+def clean_up(name: str, scratch: Path, etcd_url: str) -> None:
+    """Wait for the end of the session, whose components die of SIGHUP, and remove its files."""
+    # Nothing signals this channel: the command returns when the server exits.
+    Tmux(scratch).run("wait-for", "end", check=False)
+    directory, deadline = ClusterDirectory(name), time.monotonic() + END_TIMEOUT_S
+    while directory.is_running() and time.monotonic() < deadline:
+        time.sleep(POLL_S)
+    try:
+        url = urlsplit(etcd_url)
+        switch = etcd_switch(url.hostname or "", url.port or 0)
+        # If the address was in use, the socket is another etcd's.
+        if asyncio.run(ask(switch)) is None:
+            switch.unlink(missing_ok=True)
+        directory.remove_leftovers()
+    finally:
+        shutil.rmtree(scratch, ignore_errors=True)
+
+
+if __name__ == "__main__":
+    clean_up(sys.argv[1], Path(sys.argv[2]), sys.argv[3])

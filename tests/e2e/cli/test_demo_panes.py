@@ -1,0 +1,66 @@
+"""``podwire demo --tmux``, with a tmux socket in the test's directory."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import sys
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.harness import Podwire, wait_for
+from tests.support.terminals import name_with_free_block
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.skipif(shutil.which("tmux") is None, reason="tmux is not installed"),
+]
+
+
+def test_each_component_has_a_pane_and_the_end_leaves_nothing(home: Path) -> None:
+    odd = home / "a $b '#S;"
+    odd.mkdir()
+    podwire = Podwire(odd, name_with_free_block("t"))
+    podwire.env |= {"TMUX_TMPDIR": str(odd), "TMUX": f"{odd}/outer,1,0", "SHELL": "/bin/sh"}
+    options = ("--tmux", "--detach", "--nodes", "2", "--network", "calico")
+    out = podwire.podwire("demo", *options).out
+    tmux = shlex.split(out.splitlines()[-1])[1:-1]
+    try:
+        titles = podwire.run([*tmux, "list-panes", "-F", "#{pane_title}"]).out.split()
+        assert titles == ["etcd", "controlplane", "node-0", "node-1", "shell"]
+        status = podwire.status()
+        assert (status["up"], status["network"]) == (True, "calico")
+        podwire.run([*tmux, "send-keys", 'test -f "$KUBECONFIG" && echo found-$((1 + 1))', "Enter"])
+        screen = [*tmux, "capture-pane", "-p", "-J"]
+        wait_for("the shell has the kubeconfig", lambda: "found-2" in podwire.run(screen).out)
+        assert f"podwire poweroff --name {podwire.name} node-1" in podwire.run(screen).out
+        podwire.podwire("hang", "node-1")
+        podwire.run([*tmux, "send-keys", "exit", "Enter"])
+        wait_for("all files are removed", lambda: not [*odd.iterdir()])
+    finally:
+        podwire.run([*tmux, "kill-server"], check=False)
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        (["--tmux"], "needs a terminal; add --detach"),
+        (["--tmux", "--nodes", "7"], "between 1 and 6"),
+        (["--tmux", "--keep"], "--keep does not apply"),
+        (["--detach"], "apply only with --tmux"),
+    ],
+)
+def test_bad_options_are_rejected(home: Path, options: list[str], error: str) -> None:
+    done = Podwire(home, "rejected").podwire("demo", *options, check=False)
+    assert (done.code, error in done.err) == (2, True)
+
+
+def test_tmux_is_required(home: Path) -> None:
+    podwire = Podwire(home, "rejected")
+    podwire.env["PATH"] = str(home)
+    done = podwire.run([sys.executable, "-m", "podwire", "demo", "--tmux"], check=False)
+    assert (done.code, "needs tmux" in done.err) == (2, True)
