@@ -477,6 +477,9 @@ class ControlPlaneNetwork:
     async def run(self, plane: ControlPlane, daemon_env: DaemonEnv) -> None:
         """Run until cancelled, or until there is nothing more to do."""
 
+    async def node_silent(self, plane: ControlPlane, name: str, ip: str) -> None:
+        """Log the timers that only the control plane sees of a node that misses its heartbeats."""
+
 
 # -- the command line ------------------------------------------------------------------------------
 

@@ -21,6 +21,7 @@ from podwire.agents.bird.core.monitoring.bfd import (
 )
 from podwire.agents.bird.ctl.core.show_daemon import BfdRow
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.silence import Countdown, SilenceLog
 from podwire.emulator.host.gate import Gate
 from podwire.emulator.host.sockets.peer_uid import FOR_ALL
 from podwire.emulator.net.addr import format_ip
@@ -29,7 +30,7 @@ from podwire.emulator.net.udp.held_ports import HeldPorts
 if TYPE_CHECKING:
     import logging
     import random
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from podwire.agents.bird.core.events import Event
     from podwire.emulator.host.sockets.peer_uid import PeerUidCheck, Senders
@@ -44,6 +45,8 @@ MAX_SESSIONS: Final = 4096
 # The highest priority that needs no privilege; BIRD sets 7, which needs root.
 PRIORITY: Final = 6
 TOS_CONTROL: Final = 0xC0
+# A packet is missing after this many intervals.
+_OVERDUE_INTERVALS: Final = 1.75
 _PACKET: Final = 128
 _IP_RECVTTL: Final = 12
 _INT: Final = struct.Struct("i")
@@ -66,6 +69,7 @@ class BfdDaemon:
         guard: PeerUidCheck = FOR_ALL,
         is_node: Callable[[str], bool] = lambda host: False,
         gate: Gate | None = None,
+        describe: Callable[[int], str] = format_ip,
     ) -> None:
         """``host`` is our sockets' address; ``on_down`` is called with a neighbour that failed.
 
@@ -73,6 +77,8 @@ class BfdDaemon:
         ``guard`` drops packets of other users of the machine; for ``is_node`` see its ``senders``.
         """
         self._gate = gate or Gate()
+        self._describe = describe
+        self._silence = SilenceLog(log, "BFD detection timer", "the BGP session closes")
         self._guard = guard
         self._is_node = is_node
         self._senders: dict[bool, Senders | None] = {}
@@ -273,7 +279,16 @@ class BfdDaemon:
             at = session.get_timer()
             if at is not None and at <= now:
                 session.handle_timer(now=now)
+        if self._gate.is_open:
+            self._silence.check(self._detection_timers(), now)
         self._after_input()
+
+    def _detection_timers(self) -> Iterator[Countdown]:
+        for (neighbor, _), session in self._sessions.items():
+            if (expires_at := session.expires_at) is not None:
+                interval_s = session.timeout_s / session.remote_multiplier
+                overdue_at = expires_at - session.timeout_s + _OVERDUE_INTERVALS * interval_s
+                yield Countdown(self._describe(neighbor), overdue_at, expires_at)
 
 
 def _ttl(ancillary: list[tuple[int, int, bytes]]) -> int:

@@ -10,7 +10,7 @@ from podwire.emulator.base.eras import MODERN
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from podwire.emulator.base.eras import ControllerBehavior
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -56,6 +56,8 @@ class ControllersConfig:
     storage_class: str = "local-path"
     """The name of the default StorageClass, which is created if the cluster has no class."""
     behavior: ControllerBehavior = MODERN.controllers
+    on_node_silent: Callable[[str, str], Awaitable[None]] | None = None
+    """Called with the name and address of a node that has missed its heartbeats."""
     connect: Callable[..., RestClient] = RestClient
     """Makes the client of the API server, with the arguments of ``RestClient``."""
     controllers: tuple[str, ...] = CONTROLLERS

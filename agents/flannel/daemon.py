@@ -38,6 +38,7 @@ from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.base.files.replace_file import replace_file
 from podwire.emulator.base.go_duration import format_duration
 from podwire.emulator.base.notices import ETCD, level_of
+from podwire.emulator.base.silence import format_left
 from podwire.emulator.base.single_error import single_error
 from podwire.emulator.base.ticks import until_tick
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
@@ -453,6 +454,12 @@ class _Flanneld:
                 await self._renew()
             except (EtcdError, OSError) as error:
                 self._log.error("Error renewing lease (trying again in 1 min): %s", error)
+                if (left_s := lease.expires_at - self._env.clock.monotonic()) > 0:
+                    self._log.info(
+                        "flannel lease of %s expires in %s, then other nodes delete their routes",
+                        lease.subnet,
+                        format_left(left_s),
+                    )
                 await asyncio.sleep(RENEW_RETRY_S)
 
     async def _renew(self) -> None:

@@ -16,10 +16,11 @@ from podwire.agents.bird.ctl.server import BirdControl
 from podwire.agents.bird.daemon import BirdDaemon
 from podwire.agents.bird.emulated_tcp import EmulatedTcp
 from podwire.agents.bird.netlink import NamespacePort
-from podwire.agents.bird.session_notices import SessionNotices
+from podwire.agents.bird.session_notices import SessionNotices, hold_timers
 from podwire.agents.calico.network import bird_ctl
 from podwire.agents.calico.parts.readiness import until_established
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.silence import SilenceLog, SilenceWatch
 from podwire.emulator.host.sockets.listener import listen_tcp
 from podwire.emulator.net.addr import format_ip, parse_ip
 
@@ -80,6 +81,7 @@ class NodeBird:
         self._bmp: BmpClient | None = None
         self._mrt: MrtLog | None = None
         self._notices: SessionNotices | None = None
+        self._silence: SilenceWatch | None = None
 
     def close(self) -> None:
         """Close the listening socket if bird never ran."""
@@ -163,6 +165,11 @@ class NodeBird:
             gate=env.gate,
         )
         self._notices = SessionNotices(speaker, env.log_event, self._described)
+        self._silence = SilenceWatch(
+            SilenceLog(env.log, "BGP hold timer", "the session closes"),
+            lambda: hold_timers(speaker, self._short_name),
+            env.gate,
+        )
         control = self._control = BirdControl(
             daemon,
             path=bird_ctl(self._config.control_socket),
@@ -228,6 +235,7 @@ class NodeBird:
                 guard=env.guard,
                 is_node=self._config.is_node,
                 gate=env.gate,
+                describe=self._short_name,
             )
             self._bfd.start()
         if settings.bmp is not None or settings.mrt_messages:
@@ -255,13 +263,17 @@ class NodeBird:
         if self._mrt is not None:
             self._mrt.close()
         self._daemon = self._control = self._bfd = self._bmp = self._mrt = None
-        self._notices = None
+        if self._silence is not None:
+            self._silence.close()
+        self._notices = self._silence = None
 
     # -- events ------------------------------------------------------------------------------------
 
     def _event(self, event: Event) -> None:
         if isinstance(event, SessionUp | PeerListChanged):
             self._established.set()
+        if isinstance(event, SessionUp) and self._silence is not None:
+            self._silence.peer_added()
         for watcher in (self._notices, self._control, self._bfd, self._bmp, self._mrt):
             if watcher is not None:
                 watcher.event(event)
@@ -311,6 +323,9 @@ class NodeBird:
     def _name_of(self, host: str) -> int | None:
         known = self._by_host.get(host)
         return parse_ip(host) if known is None else known
+
+    def _short_name(self, ip: int) -> str:
+        return self._names.get(ip) or format_ip(ip)
 
     def _described(self, ip: int) -> str:
         name, address = self._names.get(ip), format_ip(ip)

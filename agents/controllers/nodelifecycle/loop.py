@@ -22,10 +22,13 @@ from podwire.agents.controllers.nodelifecycle.core import (
 from podwire.agents.controllers.shared.core.actions import soonest
 from podwire.agents.controllers.shared.core.pods import NODE_INDEX, by_node, condition_of
 from podwire.agents.controllers.shared.record import ControllerRecord, Selected
+from podwire.emulator.base.silence import Countdown, SilenceLog
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.resource import LEASES, NODES, PODS
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from podwire.agents.controllers.shared.context import ControllerContext
     from podwire.emulator.kube.apimachinery.objects import Object
 
@@ -51,6 +54,11 @@ class NodeLoop:
         # Those whose last status acted upon is another one.
         self._ailing: dict[str, None] = {}
         self._queue = context.queue(self._reconcile)
+        self._newly_silent: list[str] = []
+        self._silence = SilenceLog(
+            context.log, "node grace period", "it becomes NotReady", self._newly_silent.append
+        )
+        self._silence_checks = context.queue(self._check_silence, "silence")
         self._nodes.add_handler(self._on_node)
         self._leases.add_handler(self._on_lease)
         self._pods.add_handler(self._on_pod)
@@ -65,6 +73,8 @@ class NodeLoop:
                 self._context.emit(node_event(old, "RemovingNode"))
             return
         if ready_status(new) == "True":
+            if not self._ready:
+                self._silence_checks.add("")
             self._ready[name_of(new)] = None
         else:
             self._ready.pop(name_of(new), None)
@@ -126,6 +136,25 @@ class NodeLoop:
             for action in pods_not_ready(self._pods.lister.by_index(NODE_INDEX, name), now):
                 await context.do(action)
         return soonest(left_s if left_s > 0 else None, wait_s)
+
+    async def _check_silence(self, key: str) -> float | None:
+        """Log the Ready nodes that have missed heartbeats; one check covers all nodes."""
+        now = self._context.clock.monotonic()
+        wait_s = self._silence.check(self._grace_periods(now), now)
+        while self._newly_silent:
+            node = self._nodes.lister.get("", self._newly_silent.pop())
+            if node is not None and (notify := self._context.config.on_node_silent) is not None:
+                for address in node["status"].get("addresses") or ():
+                    if address.get("type") == "InternalIP":
+                        await notify(name_of(node), address["address"])
+        return wait_s
+
+    def _grace_periods(self, now: float) -> Iterator[Countdown]:
+        for name in self._ready:
+            if (node := self._nodes.lister.get("", name)) is not None:
+                expires_at = now + self._heartbeats.left_s(node, now)
+                # A kubelet sends at least five heartbeats per grace period.
+                yield Countdown(name, expires_at - self._timings.monitor_grace_s / 2, expires_at)
 
     def _report_readiness(self, node: Object) -> None:
         condition = condition_of(node, "Ready") or {}

@@ -12,6 +12,7 @@ from podwire.agents.controllers.tainteviction.core import (
     no_execute_taints,
     plan_eviction,
 )
+from podwire.emulator.base.silence import format_left
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.client.meta import is_deleting, key_of, uid_of
 from podwire.emulator.kube.client.resource import NODES, PODS
@@ -67,6 +68,12 @@ class EvictionLoop:
             if self._since.pop(uid, None) is not None:
                 context.emit(cancellation(pod))
             return None
+        if delay and uid not in self._since:
+            context.log_event(
+                "eviction scheduled",
+                f"{key} on {pod['spec']['nodeName']}; its toleration expires in "
+                f"{format_left(delay)}, then the pod is deleted",
+            )
         left_s = self._since.setdefault(uid, now) + delay - now
         if left_s > 0:
             return left_s

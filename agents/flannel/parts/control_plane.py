@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from typing import TYPE_CHECKING, Final
 
@@ -11,6 +12,7 @@ from podwire.agents.flannel.core.lease import format_key, parse_key, parse_value
 from podwire.agents.pod_network import ControlPlaneNetwork
 from podwire.emulator.base.errors import WireError
 from podwire.emulator.base.notices import ETCD, level_of
+from podwire.emulator.base.silence import format_left
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.etcd.client import Delete, EtcdClient, EtcdError, Put, mod_revision, version
 
@@ -24,6 +26,7 @@ PREFIX: Final = "/coreos.com/network"
 CONFIG_KEY: Final = f"{PREFIX}/config".encode()
 SUBNETS: Final = f"{PREFIX}/subnets/".encode()
 ETCD_RETRY_S: Final = 0.2
+LOOKUP_TIMEOUT_S: Final = 5.0
 # Writes of one transaction; etcd accepts 128 by default (--max-txn-ops).
 MAX_WRITES: Final = 100
 # What nodes read to enforce NetworkPolicies.
@@ -81,6 +84,24 @@ class FlannelControlPlane(ControlPlaneNetwork):
                     await asyncio.sleep(ETCD_RETRY_S)
                 else:
                     return
+
+    async def node_silent(self, plane: ControlPlane, name: str, ip: str) -> None:
+        """Log when the node's lease expires: flannel has no other failure detection."""
+        with contextlib.suppress(EtcdError, OSError):
+            async with (
+                asyncio.timeout(LOOKUP_TIMEOUT_S),
+                EtcdClient(plane.etcd_endpoints, access=plane.etcd_access) as client,
+            ):
+                for kv in (await client.get(SUBNETS, prefix=True)).kvs:
+                    with contextlib.suppress(WireError):
+                        if kv.lease and format_ip(parse_value(kv.value).public_ip) == ip:
+                            left_s = (await client.lease_time_to_live(kv.lease)).ttl_s
+                            plane.env.log.info(
+                                "%s silent; flannel lease expires in %s, then other nodes delete "
+                                "their routes to it",
+                                name,
+                                format_left(max(left_s, 0)),
+                            )
 
 
 def _unused_reservation(ip: int) -> bytes:

@@ -477,6 +477,11 @@ class MemberTable:
             if suspicion.until <= now:
                 self.dead(Dead(self._members[name].record.incarnation, name, self.own_name), now)
 
+    def suspicion_s(self, name: str) -> float | None:
+        """How long the suspicion of a member lasts, with its confirmations so far."""
+        suspicion = self._suspicions.get(name)
+        return None if suspicion is None else suspicion.until - suspicion.since
+
     def _drop_suspicion(self, member: Member) -> None:
         member.suspicion = None
         self._suspicions.pop(member.record.name, None)

@@ -181,6 +181,10 @@ class Membership:
         """A member by its name."""
         return self._table.get(name)
 
+    def suspicion_s(self, name: str) -> float | None:
+        """See ``MemberTable``."""
+        return self._table.suspicion_s(name)
+
     def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]:
         """Random live members other than this one and ``besides``."""
         return self._table.choose(count, besides=besides)

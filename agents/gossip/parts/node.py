@@ -42,6 +42,7 @@ from podwire.agents.node.underlay_map import UnderlayEntry
 from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
+from podwire.emulator.base.silence import format_left
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
@@ -341,6 +342,11 @@ class GossipNode(NodeNetwork):
             case MemberChanged(member, before, accuser):
                 if before is not member.state:
                     by = f" (reported by {accuser})" if accuser not in ("", member.name) else ""
+                    if (left_s := self._member.suspicion_s(member.name)) is not None:
+                        by += (
+                            f"; suspicion timer expires in {format_left(left_s)} or, if others "
+                            "confirm, sooner; then the member is failed"
+                        )
                     self._log_event(f"member {STATES[member.state]}", f"{member.name}{by}")
                 if member.state is not MemberState.SUSPECT:
                     # Who is suspected keeps its routes.

@@ -37,6 +37,7 @@ from podwire.agents.weave.network import IN_ORDER, WEAVE, WEAVE_NPC
 from podwire.agents.weave.node_addresses import NodeAddresses
 from podwire.agents.weave.parts.command import weave_command
 from podwire.agents.weave.parts.dataplane import BRIDGE, Dataplane
+from podwire.agents.weave.parts.heartbeats import watch_heartbeats
 from podwire.agents.weave.parts.pods import CONF, CONF_FILE, WeavePods
 from podwire.agents.weave.parts.policies import LAYOUT
 from podwire.agents.weave.takeover import Takeover
@@ -144,6 +145,7 @@ class WeaveNode(NodeNetwork):
             shown_address=addresses.shown,
             can_connect=addresses.can_connect,
         )
+        self._heartbeats = watch_heartbeats(self._mesh, env)
         if network.joining == IN_ORDER:
             self._mesh.on_topology_changed = self._changed.set
         allocator = self._allocator = self._make_allocator()
@@ -247,8 +249,9 @@ class WeaveNode(NodeNetwork):
         heard = asyncio.Event()
         self._allocator.when_heard(heard.set)
         async with self._serving_api(), asyncio.TaskGroup() as group:
-            ready = asyncio.Event()
-            group.create_task(self._daemon.run(ready.set), name="weave.mesh")
+            ready, heartbeats = asyncio.Event(), self._heartbeats
+            mesh = group.create_task(self._daemon.run(ready.set), name="weave.mesh")
+            mesh.add_done_callback(lambda _: heartbeats.close())
             await ready.wait()
             self.connect([node.ip for node in others], replace=False)
             group.create_task(self._addresses.run(), name="weave.addresses")
@@ -320,6 +323,7 @@ class WeaveNode(NodeNetwork):
             case ConnectionEstablished(connection) if connection.peer is not None:
                 name = describe(connection.peer.name, connection.peer.nickname)
                 self._env.log_event("connected", name)
+                self._heartbeats.peer_added()
             case ConnectionEnded(connection):
                 self._connection_ended(connection)
             case PeerGone(peer):

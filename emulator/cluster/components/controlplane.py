@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
+import functools
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -104,6 +105,7 @@ async def run_controlplane(
                     nodes=NodeTimings(monitor_grace_s=config.not_ready_after_s),
                     # Kubelets measure with each heartbeat, so more often where these are.
                     autoscale_period_s=min(15.0, 0.3 * config.not_ready_after_s),
+                    on_node_silent=functools.partial(config.network.node_silent, plane),
                     connect=inside.client,
                     not_emulated=api.not_emulated,
                 ),

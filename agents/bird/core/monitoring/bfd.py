@@ -196,6 +196,11 @@ class BfdSession:
         """The detection time: without a packet for so long the neighbour is down."""
         return max(self._required_us, self._remote_min_tx_us) * self.remote_multiplier / _MICRO
 
+    @property
+    def expires_at(self) -> float | None:
+        """When the detection time of a session that is up ends."""
+        return self._expires_at if self.state is BfdState.UP else None
+
     def receive(self, packet: BfdPacket, *, now: float) -> None:
         """Handle a packet of the neighbour, checked by ``BfdPacket.parse``."""
         self.remote_discriminator = packet.my_discriminator

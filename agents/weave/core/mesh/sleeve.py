@@ -150,8 +150,13 @@ class SleeveLink:
         every = SLOW_HEARTBEAT_S if self.is_established else FAST_HEARTBEAT_S
         self._arm("heartbeat", every, self._beat)
 
+    @property
+    def expires_at(self) -> float:
+        """When the link times out unless a heartbeat arrives."""
+        return self._heard_at + SILENCE_S
+
     def _check_silence(self) -> None:
-        left = self._heard_at + SILENCE_S - self._clock()
+        left = self.expires_at - self._clock()
         if left > 0:
             self._arm("silence", left, self._check_silence)
         else:

@@ -1,0 +1,27 @@
+"""Logs the peers whose heartbeats are missing."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.agents.weave.core.mesh.sleeve import SILENCE_S, SLOW_HEARTBEAT_S
+from podwire.emulator.base.silence import Countdown, SilenceLog, SilenceWatch
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.agents.weave.core.mesh.mesh import Mesh
+    from podwire.emulator.host.role import RoleEnv
+
+
+def watch_heartbeats(mesh: Mesh, env: RoleEnv) -> SilenceWatch:
+    """Return the watch of a router's connections; a peer is silent after 2.5 intervals."""
+
+    def timers() -> Iterator[Countdown]:
+        for each in mesh.connections.values():
+            if each.peer is not None and each.sleeve is not None and each.sleeve.is_heard:
+                at = each.sleeve.expires_at
+                yield Countdown(each.peer.nickname, at - SILENCE_S + 2.5 * SLOW_HEARTBEAT_S, at)
+
+    log = SilenceLog(env.log, "Weave heartbeat timeout", "the connection closes")
+    return SilenceWatch(log, timers, env.gate)
