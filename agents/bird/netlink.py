@@ -98,35 +98,37 @@ class NamespacePort:
 
     def replace(self, route: KernelRoute) -> None:
         """Add or replace our route."""
-        self._ns.route_replace(self._route(route))
+        self._ns.route_replace(namespace_route(route))
 
     def delete(self, route: KernelRoute) -> None:
         """Remove our route, unless it has gone with its device."""
         try:
-            self._ns.route_del(self._route(route))
+            self._ns.route_del(namespace_route(route))
         except UsageError:
             if any(have.net == route.net and have.protocol == PROTOCOL for have in self.routes()):
                 raise
 
-    def _route(self, route: KernelRoute) -> Route:
-        prefix = Prefix(route.net.network, route.net.length)
-        if route.dest is not Dest.UNICAST:
-            return Route(prefix, type=_TYPES[route.dest], metric=route.metric, protocol=PROTOCOL)
-        if len(route.nexthops) > 1:
-            hops = tuple(
-                NextHop(nexthop.dev, _gateway(nexthop.gateway), onlink=nexthop.onlink)
-                for nexthop in route.nexthops
-            )
-            return Route(prefix, metric=route.metric, protocol=PROTOCOL, nexthops=hops)
-        nexthop = route.nexthops[0]
-        return Route(
-            prefix,
-            nexthop.dev,
-            _gateway(nexthop.gateway),
-            metric=route.metric,
-            protocol=PROTOCOL,
-            onlink=nexthop.onlink,
+
+def namespace_route(route: KernelRoute) -> Route:
+    """The speaker's route as a namespace has it."""
+    prefix = Prefix(route.net.network, route.net.length)
+    if route.dest is not Dest.UNICAST:
+        return Route(prefix, type=_TYPES[route.dest], metric=route.metric, protocol=PROTOCOL)
+    if len(route.nexthops) > 1:
+        hops = tuple(
+            NextHop(nexthop.dev, _gateway(nexthop.gateway), onlink=nexthop.onlink)
+            for nexthop in route.nexthops
         )
+        return Route(prefix, metric=route.metric, protocol=PROTOCOL, nexthops=hops)
+    nexthop = route.nexthops[0]
+    return Route(
+        prefix,
+        nexthop.dev,
+        _gateway(nexthop.gateway),
+        metric=route.metric,
+        protocol=PROTOCOL,
+        onlink=nexthop.onlink,
+    )
 
 
 def _nexthop(gateway: int | None, dev: str, onlink: bool) -> KernelNextHop:

@@ -31,6 +31,8 @@ from podwire.agents.calico.store.pace import Pace
 from podwire.emulator.base.errors import PodwireError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from podwire.agents.calico.store.datastore import Datastore
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.stack.kernel import Kernel
@@ -58,6 +60,8 @@ class FelixConfig:
     resync_s: float = 30.0
     # FELIX_IPINIPMTU and FELIX_VXLANMTU.
     tunnel_mtu: int = 0
+    # Gets the dataplane of a run when that has programmed the kernel.
+    on_programmed: Callable[[Dataplane], None] = lambda dataplane: None
 
 
 async def run_felix(
@@ -164,6 +168,7 @@ class _Felix:
             else:
                 if first:
                     first = False
+                    self._config.on_programmed(self._dataplane)
                     self._env.ready(f"felix is programming {self._config.node_name}")
             took = self._env.clock.monotonic() - began
             await self._rest(took)

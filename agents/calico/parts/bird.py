@@ -31,12 +31,14 @@ if TYPE_CHECKING:
     from podwire.agents.bird.bfd_daemon import BfdDaemon
     from podwire.agents.bird.core.config import SpeakerConfig
     from podwire.agents.bird.core.events import Event
+    from podwire.agents.bird.core.machine.kernel import KernelProtocol
     from podwire.agents.bird.core.states import State
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.bird.observers import BmpClient, MrtLog, Taps
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.pod_network import Machine
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
 
 _LOOPBACK: Final = 127
@@ -74,6 +76,8 @@ class NodeBird:
         self._by_host: dict[str, int] = {}
         self._names: dict[int, str] = {}
         self._has_run = False
+        # Of the last run that has ended; its routes stay in the kernel.
+        self._last_exporter: KernelProtocol | None = None
         # Of the current run; None between runs.
         self._daemon: BirdDaemon | None = None
         self._control: BirdControl | None = None
@@ -125,6 +129,16 @@ class NodeBird:
             return None
         peers = (each for each in self._daemon.speaker.peers.values() if not each.config.disabled)
         return {format_ip(peer.config.neighbor): peer.state for peer in peers}
+
+    def wants(self) -> Wants:
+        """Return bird's routes and sessions."""
+        from podwire.agents.calico.parts.wants import bird_sessions, bird_wants
+
+        if self._daemon is None:
+            return bird_wants(self._last_exporter, [])
+        speaker, now = self._daemon.speaker, self._daemon.loop.time()
+        sessions = bird_sessions(speaker.peers.values(), self._bfd_rows(), now)
+        return bird_wants(speaker.local.kernel, sessions)
 
     def prepare_kill(self) -> None:
         """End the sessions without a NOTIFICATION, as the death of the process would."""
@@ -181,6 +195,7 @@ class NodeBird:
             bfd_rows=self._bfd_rows,
             guard=self._guard,
         )
+        self._last_exporter = None
         if self._mrt is not None:
             self._mrt.attach(speaker)
         async with asyncio.TaskGroup() as group:
@@ -258,6 +273,8 @@ class NodeBird:
         return taps[0] if len(taps) == 1 else Taps(taps)
 
     def _stop(self) -> None:
+        if self._daemon is not None:
+            self._last_exporter = self._daemon.speaker.local.kernel
         if self._bfd is not None:
             self._bfd.close()
         if self._mrt is not None:

@@ -51,10 +51,12 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from podwire.agents.calico.cni.core.conf import PodLike
+    from podwire.agents.calico.felix.core.apply import Dataplane
     from podwire.agents.calico.network import Calico
     from podwire.agents.node.underlay_map import UnderlayEntry
     from podwire.agents.node.units.unit import Unit
     from podwire.agents.pod_network import DaemonEnv, Machine, Misconfiguration
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.userland.shell.context import Command
 
@@ -100,6 +102,8 @@ class CalicoNetwork(NodeNetwork):
             network=machine.servers,
         )
         self._tunnel_mtu = 0
+        # Of the last felix that has programmed the kernel.
+        self._dataplane: Dataplane | None = None
         self.plugin = self._cni = CalicoCni(
             kernel,
             config.root,
@@ -198,6 +202,7 @@ class CalicoNetwork(NodeNetwork):
             self._config.kubernetes_name,
             nic=machine.nic,
             vxlan_source_ports=machine.vxlan_source_ports,
+            on_programmed=self._set_dataplane,
         )
         env = daemon_env("calico-felix")
 
@@ -279,6 +284,18 @@ class CalicoNetwork(NodeNetwork):
         from podwire.agents.calico.parts.misconfigurations import misconfigurations
 
         return list(misconfigurations(self._config, self._mirror.items))
+
+    def _set_dataplane(self, dataplane: Dataplane) -> None:
+        self._dataplane = dataplane
+
+    def wants(self) -> Sequence[Wants]:
+        """Those of felix and bird."""
+        from podwire.agents.calico.parts.wants import felix_wants
+
+        programmed = None if self._dataplane is None else self._dataplane.programmed
+        if programmed is None:
+            return [self._bird.wants()]
+        return [felix_wants(programmed, self._machine.kernel.root.devices), self._bird.wants()]
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeBird.peers_changed``."""

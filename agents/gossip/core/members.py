@@ -114,6 +114,11 @@ class MemberTable:
         member = self._members.get(name)
         return None if member is None else member.record
 
+    def suspicion(self, name: str) -> Suspicion | None:
+        """The suspicion of a member, if it is suspected."""
+        member = self._members.get(name)
+        return None if member is None else member.suspicion
+
     def is_awaited(self, name: str, now: float) -> bool:
         """True for an expected member that may still be starting."""
         return name in self._awaited and now < self._starts_until

@@ -185,6 +185,13 @@ class Membership:
         """See ``MemberTable``."""
         return self._table.suspicion_s(name)
 
+    def suspected(self, name: str) -> tuple[float, float] | None:
+        """Since when a member is suspected and when it will fail, on the caller's clock."""
+        suspicion, missed_s = self._table.suspicion(name), self._time.missed_s
+        if suspicion is None:
+            return None
+        return suspicion.since + missed_s, suspicion.until + missed_s
+
     def choose(self, count: int, *, besides: str = "") -> list[MemberRecord]:
         """Random live members other than this one and ``besides``."""
         return self._table.choose(count, besides=besides)

@@ -6,11 +6,20 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.gossip.core.streams import REMEMBERED
+from podwire.agents.gossip.network import GOSSIP
+from podwire.emulator.host.control.wants import (
+    FORWARDING,
+    WantedChain,
+    WantedDevice,
+    WantedRoute,
+    Wants,
+    restart_command,
+)
 from podwire.emulator.net.stack.ip.fib import Route, RouteType
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from podwire.agents.gossip.core.routing import PodRoute
     from podwire.emulator.net.addr import Prefix
@@ -76,6 +85,25 @@ class Dataplane:
                 linux.netfilter.restore(f"*{table}\n{verb} {rule}\nCOMMIT\n")
         for route in (*map(_blackhole, self._subnets), *self._routes.values()):
             linux.route_replace(route)
+
+    def wants(self, address_of: Callable[[str], int]) -> Wants:
+        """The tunnel, routes and rules; ``address_of`` returns the address of a node."""
+        addresses = [(subnet.network, 32) for subnet in self._subnets[:1]]
+        routes = [WantedRoute(_blackhole(subnet)) for subnet in self._subnets]
+        routes += [
+            WantedRoute(route, address_of(self._wanted[subnet].node))
+            for subnet, route in self._routes.items()
+        ]
+        masquerade = MASQUERADE.format(pods=self._pod_cidr)
+        rules = (("nat", masquerade.split(" ", 1)), ("filter", DETOUR.split(" ", 1)))
+        return Wants(
+            GOSSIP,
+            restart_command(GOSSIP),
+            [WantedDevice(TUNNEL, self.mtu, addresses=addresses)],
+            routes,
+            sysctls=[FORWARDING],
+            chains=[WantedChain(table, chain, texts=[rule]) for table, (chain, rule) in rules],
+        )
 
     def _write_detours(self) -> None:
         rules = "".join(NO_SECOND_DETOUR.format(subnet) for subnet in sorted(self._detours))

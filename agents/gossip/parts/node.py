@@ -43,6 +43,7 @@ from podwire.agents.pod_network import NodeNetwork
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.rate_limited_warnings import RateLimitedWarnings
 from podwire.emulator.base.silence import format_left
+from podwire.emulator.host.control.wants import session
 from podwire.emulator.net.addr import format_ip, format_mac, parse_ip
 from podwire.emulator.net.topology import mac_of
 
@@ -54,6 +55,8 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.network import Gossip
     from podwire.agents.gossip.parts.keys import KeyFile
     from podwire.agents.pod_network import DaemonEnv, Machine
+    from podwire.emulator.host.control.node_state import Session
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix
 
@@ -108,7 +111,9 @@ class GossipNode(NodeNetwork):
         for node in self._entries.values():
             self._names.setdefault(node.ip, []).append(node.name)
         self._directory = Directory()
-        self.plugin = pods = RoutedPods(machine.kernel, config.root, mtu=self._dataplane.mtu)
+        self.plugin = self._pods = pods = RoutedPods(
+            machine.kernel, config.root, mtu=self._dataplane.mtu
+        )
         self._keys = self._key_file()
         names = [node.name for node in config.nodes]
         self._subnets = OwnSubnets(
@@ -461,6 +466,35 @@ class GossipNode(NodeNetwork):
             for name, helper in self._member.helpers.items()
             if (record := self._member.member(helper)) is not None and NodeTags.are_in(record.meta)
         }
+
+    def wants(self) -> Sequence[Wants]:
+        """The tunnel and the routes to the members, and the links of the pods."""
+        if not self._has_run:
+            return ()
+        entries = self._entries
+        wants = self._dataplane.wants(
+            lambda name: entries[name].ip_number if name in entries else 0
+        )
+        sessions = [
+            self._session(member)
+            for member in self._member.members()
+            if member.name != self._own.name and member.state is not MemberState.LEFT
+        ]
+        return [wants._replace(sessions=sessions), self._pods.wants()]
+
+    def _session(self, member: MemberRecord) -> Session:
+        now, suspected = self._now(), self._member.suspected(member.name)
+        helper = self._member.helpers.get(member.name)
+        return session(
+            GOSSIP,
+            "gossip",
+            format_ip(self._address(member)),
+            STATES[member.state],
+            up=member.state is MemberState.ALIVE,
+            error=f"no response on the direct link; {helper} reaches it" if helper else "",
+            timer=("suspicion timeout", suspected[1] - now) if suspected else ("", 0.0),
+            silent_for_s=now - suspected[0] if suspected else 0.0,
+        )
 
     def status(self) -> dict[str, Any]:
         """The subnets, the score of Lifeguard and all members."""

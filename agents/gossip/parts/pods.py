@@ -9,15 +9,16 @@ from podwire.agents.calico.cni.core.conf import host_interface
 from podwire.agents.cni.errors import CniError
 from podwire.agents.cni.hostlocal import HostLocal
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.wants import WantedDevice, WantedRoute, Wants
 from podwire.emulator.kube.client.meta import pod_address_of
-from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.addr import Prefix, format_ip
+from podwire.emulator.net.stack.ip.fib import Route
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
     from pathlib import Path
 
     from podwire.agents.kubelet.core.spec import PodSpec
-    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.kernel import Kernel
 
 IFNAME: Final = "eth0"
@@ -46,10 +47,22 @@ class RoutedPods:
         self._ipam = HostLocal(root_dir / ADDRESSES, "gossip")
         # Pods that run, by the IDs of their containers.
         self._pods: dict[str, tuple[int, PodAddress]] = {}
+        # The ID of the last container that got each of the node's devices.
+        self._devices: dict[str, str] = {}
 
     def sandboxes_in(self, subnet: Prefix) -> list[str]:
         """The IDs of pods' sandboxes with addresses of ``subnet``."""
         return [container_id for container_id, (ip, _) in self._pods.items() if ip in subnet]
+
+    def wants(self) -> Wants:
+        """The device and the route of each pod."""
+        pods = {name: self._pods[container_id][0] for name, container_id in self._devices.items()}
+        return Wants(
+            "cni",
+            devices=[WantedDevice(name, pod=ip) for name, ip in pods.items()],
+            routes=[WantedRoute(Route(Prefix(ip, 32), name), pod=ip) for name, ip in pods.items()],
+            sysctls=[(f"net.ipv4.conf.{name}.proxy_arp", 1) for name in pods],
+        )
 
     def ready(self) -> str | None:
         """None once the node has a subnet."""
@@ -70,6 +83,7 @@ class RoutedPods:
             raise
         address = PodAddress(format_ip(ip))
         self._pods[container_id] = (ip, address)
+        self._devices[interface] = container_id
         return address
 
     def _range(self) -> dict[str, object]:
@@ -94,6 +108,7 @@ class RoutedPods:
             wiring.disconnect(self._kernel, netns, IFNAME, "")
         self._ipam.delete(container_id, IFNAME)
         self._pods.pop(container_id, None)
+        self._devices = {name: of for name, of in self._devices.items() if of != container_id}
 
     async def collect(self, live: Collection[str]) -> tuple[str, ...]:
         """Release the addresses of sandboxes that are not in ``live``; returns their IDs."""

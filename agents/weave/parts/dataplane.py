@@ -4,8 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.weave.network import WEAVE
+from podwire.emulator.host.control.wants import (
+    BRIDGE_FILTERING,
+    FORWARDING,
+    WantedChain,
+    WantedDevice,
+    WantedRoute,
+    Wants,
+    restart_command,
+)
 from podwire.emulator.net.addr import Prefix, format_mac
 from podwire.emulator.net.stack.devices.tap import Tap
+from podwire.emulator.net.stack.ip.fib import Route
 from podwire.emulator.net.stack.netfilter.iptables.programs import run_iptables
 
 if TYPE_CHECKING:
@@ -41,12 +52,14 @@ class Dataplane:
         self._ranges: list[AddressRange] = []
         self._has_nat = False
         self._mac = mac
+        # The first address of the bridge, unless it is hidden.
+        self._exposed: Address | None = None
         linux.sysctl["net.ipv4.ip_forward"] = 1
 
     def start(self) -> None:
         """Create the bridge and the set if they are missing; ``expose`` then rewrites the rules."""
         linux = self._linux
-        self._ranges, self._has_nat = [], False
+        self._ranges, self._has_nat, self._exposed = [], False, None
         if not self._exists(BRIDGE):
             linux.link_add(BRIDGE, "bridge", mac=self._mac, mtu=self.mtu)
         linux.link_set(BRIDGE, up=True)
@@ -78,6 +91,7 @@ class Dataplane:
 
     def expose(self, address: Address, *, skip_nat: bool = False) -> None:
         """Give the bridge an address: the node reaches pods, and pods the world through it."""
+        self._exposed = self._exposed or address
         if address.ip not in self.addresses:
             subnet = Prefix.of(*address)
             self._linux.addr_add(BRIDGE, *address, broadcast=subnet.broadcast)
@@ -90,10 +104,31 @@ class Dataplane:
 
     def hide(self) -> None:
         """Take the bridge's addresses away."""
+        self._exposed = None
         # The first address of a subnet takes the others with it.
         for address in reversed(self._linux.addrs()):
             if address.dev == BRIDGE:
                 self._linux.addr_del(BRIDGE, address.ip, address.length)
+
+    def wants(self, port: str) -> Wants:
+        """The bridge with the router's ``port``, its route and NAT."""
+        routes, chains = [], []
+        # ``weave hide`` may have removed the address, and its route with it.
+        if self._exposed is not None and self._exposed.ip in self.addresses:
+            routes = [WantedRoute(Route(Prefix.of(*self._exposed), BRIDGE, protocol="kernel"))]
+        if self._has_nat:
+            chains = [
+                WantedChain("nat", "WEAVE", _NAT.count("-A WEAVE")),
+                WantedChain("nat", "POSTROUTING", texts=["-j WEAVE"]),
+            ]
+        return Wants(
+            WEAVE,
+            restart_command(WEAVE),
+            [WantedDevice(BRIDGE), WantedDevice(port, self.mtu, master=BRIDGE)],
+            routes,
+            sysctls=[FORWARDING, BRIDGE_FILTERING],
+            chains=chains,
+        )
 
     def set_own_ranges(self, ranges: Iterable[AddressRange]) -> None:
         """Set the ranges that this node gives addresses of."""

@@ -57,6 +57,8 @@ if TYPE_CHECKING:
     from podwire.agents.weave.core.mesh.connection import Connection
     from podwire.agents.weave.core.mesh.events import Event
     from podwire.agents.weave.network import Weave
+    from podwire.emulator.host.control.node_state import Tunnel
+    from podwire.emulator.host.control.wants import Wants
     from podwire.emulator.host.role import RoleEnv
 
 # The bridge's port to the mesh.
@@ -465,6 +467,28 @@ class WeaveNode(NodeNetwork):
         names = {peer_name(node): node.name for node in self._nodes}
         return {names[peer]: names.get(hop, "") for peer, hop in hops.items() if peer in names}
 
+    def wants(self) -> Sequence[Wants]:
+        """The bridge and its ports, and the connections to the nodes that have not left."""
+        from podwire.agents.weave.parts.sessions import mesh_session
+
+        now, owners = asyncio.get_running_loop().time(), self._allocator.ring.peers()
+        sessions = []
+        for node in self._nodes:
+            name = peer_name(node)
+            has_left = owners and name not in owners and name not in self._mesh.routes.unicast
+            if name != self._name and not has_left:
+                connection = self._mesh.connections.get(name)
+                sessions.append(mesh_session(node, connection, self._last_error(node), now))
+        peers = [each["peer"] for each in sessions]
+        sleeve: Tunnel = {"kind": "sleeve", "device": BRIDGE, "port": MESH_PORT, "peers": peers}
+        wants = self._dataplane.wants(PORT_DEVICE)._replace(sessions=sessions, tunnels=[sleeve])
+        return [wants, self._pods.wants()]
+
+    def _last_error(self, node: UnderlayEntry) -> str:
+        """Why the last connection to a node ended or could not be opened."""
+        target = self._mesh.targets.by_address.get(f"{node.underlay}:{MESH_PORT}")
+        return self._ended.get(peer_name(node)) or (target.error if target is not None else "")
+
     def status(self) -> dict[str, Any]:
         """The peer's name, its connections and the state of its addresses."""
         report = self.report()
@@ -494,8 +518,7 @@ class WeaveNode(NodeNetwork):
         owners = self._allocator.ring.peers()
         if hop == name or (hop is None and owners and name not in owners):
             return ""
-        target = self._mesh.targets.by_address.get(f"{node.underlay}:{MESH_PORT}")
-        error = self._ended.get(name) or (target.error if target is not None else "")
+        error = self._last_error(node)
         why = f": {error}" if error else ""
         if hop is None:
             return f"{node.name} is unreachable{why}"

@@ -14,6 +14,7 @@ from podwire.agents.weave.core.report import EXPOSE
 from podwire.agents.weave.http_api import PORT
 from podwire.agents.weave.parts.dataplane import BRIDGE
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.wants import WantedDevice, Wants
 from podwire.emulator.kube.client.meta import pod_address_of
 from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.stack.ip.fib import Route
@@ -68,6 +69,10 @@ def mac_of(ip: int) -> bytes:
     return bytes(mac)
 
 
+def _host_device(container_id: str) -> str:
+    return f"vethwepl{container_id[:7]}"
+
+
 class WeavePods:
     """A network plugin (``PodNetwork``)."""
 
@@ -102,6 +107,17 @@ class WeavePods:
                 address = Address(parse_ip(ip), allocator.pool.length)
                 with contextlib.suppress(AddressError):
                     await self._addresses.claim(container_id, address, later=True)
+
+    def wants(self) -> Wants:
+        """The bridge port of each pod."""
+        mtu = self._dataplane.mtu
+        ports = [
+            WantedDevice(
+                _host_device(container), mtu, master=BRIDGE, hairpin=True, pod=parse_ip(ip)
+            )
+            for container, (ip,) in self._pods.items()
+        ]
+        return Wants("cni", devices=ports)
 
     def ready(self) -> str | None:
         """None as soon as the bridge has had an address."""
@@ -138,7 +154,7 @@ class WeavePods:
 
     def _connect(self, container_id: str, netns: str, address: Address) -> None:
         root, pod, mtu = self._kernel.root, self._kernel.netns(netns), self._dataplane.mtu
-        host = f"vethwepl{container_id[:7]}"
+        host = _host_device(container_id)
         mac = mac_of(address.ip)
         root.link_add(host, "veth", mtu=mtu, peer=IFNAME, peer_ns=pod, peer_mac=mac)
         root.link_set(host, master=BRIDGE, hairpin=True, up=True)

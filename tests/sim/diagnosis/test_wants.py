@@ -80,3 +80,62 @@ async def test_each_fault_of_flannel_is_a_mismatch_with_a_repair(podwire_cluster
     ]
     for node, fault, facts in faults:
         await assert_found_and_repaired(cluster, f"node-{node}", fault, **facts)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="calico")
+async def test_felix_and_bird_declare_routes_rules_and_sessions(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await asyncio.sleep(2)
+    await assert_healthy(cluster)
+    w1, far = await pod_ip(cluster, "w1"), await state_of(cluster, "node-1")
+    (block,) = far["subnets"]
+    assert far["tunnels"] == [{"kind": "ipip", "device": "tunl0", "port": 0, "peers": ["node-0"]}]
+    (bgp,) = [each for each in far["sessions"] if each["protocol"] == "BGP"]
+    assert (bgp["peer"], bgp["state"], bgp["timer"]) == ("node-0", "Established", "BGP hold timer")
+    assert bgp["expires_in_s"] + bgp["silent_for_s"] == pytest.approx(240)
+    faults: list[tuple[int, str, dict[str, str]]] = [
+        (1, f"ip route del {w1}", {"daemon": "felix", "kind": "route", "pod": w1}),
+        (1, "iptables -F cali-FORWARD", {"daemon": "felix", "subject": "filter"}),
+        (0, f"systemctl stop bird; ip route del {block}", {"daemon": "bird", "peer": "node-1"}),
+    ]
+    for node, fault, facts in faults:
+        await assert_found_and_repaired(cluster, f"node-{node}", fault, **facts)
+    far = await state_of(cluster, "node-1")
+    assert far["session_counts"]["BGP"] == [0, 1]
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="gossip")
+async def test_gossip_declares_routes_and_members(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await assert_healthy(cluster)
+    w1, (subnet,) = await pod_ip(cluster, "w1"), (await state_of(cluster, "node-1"))["subnets"]
+    await assert_found_and_repaired(cluster, "node-0", f"ip route del {subnet}", peer="node-1")
+    await assert_found_and_repaired(cluster, "node-1", f"ip route del {w1}", pod=w1)
+    await assert_found_and_repaired(cluster, "node-1", "ip link set tunl0 down", aspect="down")
+    await sh(cluster, "node-1", "systemctl stop gossip")
+    seen = {}
+    async with asyncio.timeout(120):
+        while "failed" not in seen:
+            member = (await state_of(cluster, "node-0"))["sessions"][-1]
+            seen[member["state"]] = (member["peer"], member["up"], member["expires_in_s"] > 0)
+            await asyncio.sleep(1)
+    assert (seen["suspect"], seen["failed"]) == (("node-1", False, True), ("node-1", False, False))
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="weave")
+async def test_weave_declares_its_bridge_and_connections(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await asyncio.sleep(2)
+    await assert_healthy(cluster)
+    await assert_found_and_repaired(cluster, "node-0", "iptables -t nat -F WEAVE", daemon="weave")
+    await assert_found_and_repaired(cluster, "node-1", "ip link set weave down", aspect="down")
+    await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 6783 -j DROP")
+    await asyncio.sleep(30)
+    far = await state_of(cluster, "node-1")
+    assert [(each["kind"], each["peers"]) for each in far["tunnels"]] == [("sleeve", ["node-0"])]
+    assert far["sessions"][-1]["silent_for_s"] >= 30
+    await asyncio.sleep(40)
+    assert (await state_of(cluster, "node-1"))["session_counts"]["mesh"] == [0, 1]

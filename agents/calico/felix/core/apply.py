@@ -8,7 +8,7 @@ the CNI plugin.
 from __future__ import annotations
 
 import contextlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.calico.felix.core.elsewhere import Elsewhere
 from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, IPIP_DEVICE, VXLAN_DEVICE
@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from podwire.agents.calico.felix.core.compute import Desired, WantedSet
     from podwire.agents.calico.felix.core.network import Network, Peer, Tunnel
     from podwire.agents.calico.felix.core.other_nodes import Difference
+    from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.ip.fib import Route
     from podwire.emulator.net.stack.netns import NetNs
 
@@ -34,6 +35,16 @@ if TYPE_CHECKING:
 MAX_SET: Final = MAX_MAXELEM
 # The sets with the addresses of all nodes.
 HOST_SETS: Final = ("all-hosts-net", "all-vxlan-net")
+
+
+class Programmed(NamedTuple):
+    """The desired state that was applied last; ``routes`` and ``peers`` replace the network's."""
+
+    tables: dict[str, TableRules]
+    network: Network
+    routes: dict[Prefix, Route]
+    # By the addresses of their VTEPs.
+    peers: dict[int, Peer]
 
 
 class Dataplane:
@@ -44,6 +55,7 @@ class Dataplane:
         self._ns = ns
         self._source_ports = vxlan_source_ports
         self.rejected: tuple[str, ...] = ()
+        self.programmed: Programmed | None = None
         # Addresses of workloads with a route, by device.
         self._addresses: dict[str, tuple[int, ...]] = {}
         self.elsewhere = Elsewhere()
@@ -72,6 +84,12 @@ class Dataplane:
             self._tables = tables
         netfilter.notes = dict(desired.notes)
         self._drop_sets(desired.sets)
+        self.programmed = Programmed(
+            desired.tables,
+            desired.network._replace(routes=(), peers=()),
+            {route.dst: route for route in desired.network.routes},
+            {peer.address: peer for peer in desired.network.peers},
+        )
         self._sync_tunnels(desired.network)
         self._sync_sysctls(desired.network)
         return self._sync_routes(desired.network)
@@ -89,6 +107,7 @@ class Dataplane:
                 self._sets.pop(name, None)
                 for ip, is_there in hosts.items():
                     (sets.add if is_there else sets.delete)(name, format_ip(ip), exist=True)
+        self._note_difference(before, after)
         old_routes, old_peers = {*before.routes}, {*before.peers}
         # Another program may have removed them.
         for route in old_routes - {*after.routes}:
@@ -108,6 +127,16 @@ class Dataplane:
                 self._add_route(route)
         all_applied, self.rejected = not self.rejected, known
         return all_applied
+
+    def _note_difference(self, before: Network, after: Network) -> None:
+        assert self.programmed is not None
+        routes, peers = self.programmed.routes, self.programmed.peers
+        for route in before.routes:
+            routes.pop(route.dst, None)
+        for peer in before.peers:
+            peers.pop(peer.address, None)
+        routes.update((route.dst, route) for route in after.routes)
+        peers.update((peer.address, peer) for peer in after.peers)
 
     # -- sets ------------------------------------------------------------------------------------
 
