@@ -18,6 +18,7 @@ class NodeMethod(StrEnum):
     NETNS = auto()
     ROUTES_TO = auto()
     INSPECT = auto()
+    SESSIONS = auto()
     PROBE_PLAN = auto()
     TRACE_ARM = auto()
     PROBE = auto()

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus
-    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.node_state import NodeState, Session
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -63,6 +63,7 @@ class Handlers:
             {
                 NodeMethod.STATUS: self._status,
                 NodeMethod.INSPECT: self._inspect,
+                NodeMethod.SESSIONS: self._sessions,
                 NodeMethod.EXEC: commands.exec,
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
@@ -178,6 +179,11 @@ class Handlers:
 
         brief = call.param("brief", bool, False)
         return inspect(self._config.name, self._kernel, self._services, brief=brief)
+
+    async def _sessions(self, call: Call) -> list[Session]:
+        from podwire.agents.node.control.daemon_state import all_wants, sessions_of
+
+        return sessions_of(self._services, all_wants(self._services))
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

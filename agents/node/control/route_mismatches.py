@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.emulator.net.addr import Prefix, format_ip
-from podwire.emulator.net.stack.ip.fib import RouteType
+from podwire.emulator.net.stack.ip.fib import PROTOCOLS, RouteType
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -58,8 +58,7 @@ def route_differences(
             if problem and present:
                 continue  # an administrator has provided one
             text, found = _text(route), _text(present[0]) if present else ""
-            protocol = "" if route.protocol == "boot" else f" proto {route.protocol}"
-            repair = "" if problem else f"ip route replace {text}{protocol}"
+            repair = "" if problem else _replace_command(route) or wants.restart
             yield (
                 wants.daemon,
                 Difference("route", _prefix(route), text, found, repair, peer, pod, reason=problem),
@@ -69,6 +68,16 @@ def route_differences(
         sources = {device.pod for wants in all_wants for device in wants.devices if device.pod}
         sources |= {address.ip for address in ns.addrs() if address.scope == "global"}
         yield from _shadowing_rules(ns.policy, installed, sorted(sources))
+
+
+def _replace_command(route: Route) -> str:
+    """The command that installs a route; "" if ``ip`` has no name for its protocol."""
+    if route.protocol == "boot":
+        return f"ip route replace {_text(route)}"
+    if route.protocol.isdigit() or route.protocol in PROTOCOLS.values():
+        head, nexthop, rest = _text(route).partition(" nexthop")
+        return f"ip route replace {head} proto {route.protocol}{nexthop}{rest}"
+    return ""
 
 
 def _leads_as(route: Route, wanted: Route) -> bool:

@@ -21,7 +21,10 @@ def mesh_session(
     if connection is None:
         state = "failed" if error else "connecting"
         return session(WEAVE, "mesh", node.ip, state, up=False, peer=node.name, error=error)
-    is_up, sleeve = connection.is_established, connection.sleeve
+    sleeve = connection.sleeve
+    # A connection is established as soon as the peer hears this node.
+    is_heard = sleeve is not None and sleeve.is_heard
+    is_up = connection.is_established and is_heard
     silent_s = 0.0 if sleeve is None else SILENCE_S - (sleeve.expires_at - now)
     return session(
         WEAVE,
@@ -30,7 +33,7 @@ def mesh_session(
         "established" if is_up else "pending",
         up=is_up,
         peer=node.name,
-        error="" if is_up else error,
+        error="" if is_up else error or "UDP heartbeats have not passed in both directions",
         timer=("heartbeat timeout", SILENCE_S - silent_s),
         silent_for_s=silent_s,
     )

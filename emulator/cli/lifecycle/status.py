@@ -13,6 +13,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cli.lifecycle.bgp_sessions import add_bgp_sessions, bgp_lines
 from podwire.emulator.cli.lifecycle.health import check_etcd_writes, check_health, disk_faults
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.status import machines_of
@@ -100,6 +101,7 @@ async def _status(args: argparse.Namespace) -> ClusterStatus:
         await check_health([status["etcd"], status["controlplane"], *machines_of(status)])
         sockets = ClusterDirectory(status["name"]).sockets
         await check_etcd_writes(status["etcd"], sockets / ETCD_SOCKET)
+    await add_bgp_sessions(status["nodes"])
     status["faults"] = disk_faults(status["directory"])
     active = await active_faults(status)
     status["cuts"] = [to_json(each.fault, each.pods) for each in active]
@@ -161,7 +163,7 @@ def _print_table(status: ClusterStatus, components: list[ComponentStatus]) -> No
             instead = "" if service.startswith(DNS_SERVICE) else f", which replaced {DNS_SERVICE}"
             print(f"cluster DNS: Service {service}{instead}")
     services = _external_services(components, topology)
-    for line in (*_network(topology), *services, *_lifetime(status)):
+    for line in (*bgp_lines(components), *_network(topology), *services, *_lifetime(status)):
         print(line)
 
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
         ProbeOutcome,
         Step,
     )
-    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.node_state import NodeState, Session
 
 
 class NodeClient(TypedClient):
@@ -83,6 +83,10 @@ class NodeClient(TypedClient):
         kube-proxy's ports, and all but 32 healthy sessions of each protocol.
         """
         return cast("NodeState", await self._call(NodeMethod.INSPECT, brief=brief))
+
+    async def sessions(self) -> list[Session]:
+        """Return only the ``sessions`` of ``inspect``."""
+        return cast("list[Session]", await self._call(NodeMethod.SESSIONS))
 
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
         """Return the prefixes of the routes that match each address, most specific first.

@@ -5,7 +5,10 @@ Clusters of older releases, and components that were started separately, lack so
 
 from __future__ import annotations
 
-from typing import Any, NotRequired, TypedDict
+from typing import TYPE_CHECKING, Any, NotRequired, TypedDict
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_state import Session
 
 
 class ComponentStatus(TypedDict, total=False):
@@ -48,6 +51,7 @@ class ComponentStatus(TypedDict, total=False):
     dns_service: str
     external_services: list[dict[str, Any]]
     network_status: dict[str, Any]
+    bgp_sessions: list[Session]
 
 
 class SupervisorStatus(TypedDict):

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from podwire import Cluster
 from tests.support.cluster.diagnosis import evidence_of, set_scene, sh
 
 if TYPE_CHECKING:
-    from podwire import Cluster
+    from pathlib import Path
 
 
 async def state_of(cluster: Cluster, node: str) -> Any:
@@ -97,12 +98,16 @@ async def test_felix_and_bird_declare_routes_rules_and_sessions(podwire_cluster:
     faults: list[tuple[int, str, dict[str, str]]] = [
         (1, f"ip route del {w1}", {"daemon": "felix", "kind": "route", "pod": w1}),
         (1, "iptables -F cali-FORWARD", {"daemon": "felix", "subject": "filter"}),
-        (0, f"systemctl stop bird; ip route del {block}", {"daemon": "bird", "peer": "node-1"}),
     ]
     for node, fault, facts in faults:
         await assert_found_and_repaired(cluster, f"node-{node}", fault, **facts)
-    far = await state_of(cluster, "node-1")
-    assert far["session_counts"]["BGP"] == [0, 1]
+    await sh(cluster, "node-0", f"systemctl stop bird; ip route del {block}")
+    (missing,) = (await state_of(cluster, "node-0"))["mismatches"]
+    assert (missing["daemon"], missing["subject"], missing["peer"]) == ("bird", block, "node-1")
+    await sh(cluster, "node-0", missing["repair"])
+    assert (await state_of(cluster, "node-0"))["mismatches"] == []
+    await asyncio.sleep(1)
+    assert (await state_of(cluster, "node-1"))["session_counts"]["BGP"] == [0, 1]
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, network="gossip")
@@ -139,3 +144,66 @@ async def test_weave_declares_its_bridge_and_connections(podwire_cluster: Cluste
     assert far["sessions"][-1]["silent_for_s"] >= 30
     await asyncio.sleep(40)
     assert (await state_of(cluster, "node-1"))["session_counts"]["mesh"] == [0, 1]
+
+
+@pytest.mark.podwire(time="virtual", nodes=1, dns=False)
+async def test_an_unreachable_api_server_is_a_session_that_is_down(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    async with cluster.cut("node-0", "controlplane"):
+        await asyncio.sleep(60)
+        state = await state_of(cluster, "node-0")
+    (down,) = [each for each in state["sessions"] if not each["up"]]
+    assert (down["protocol"], down["peer"]) == ("API", "controlplane")
+    await sh(cluster, "node-0", "systemctl stop kube-proxy")
+    (port,) = (await state_of(cluster, "node-0"))["proxy"]["ports"]
+    assert (port["service"], port["port"], len(port["endpoints"])) == ("default/kubernetes", 443, 1)
+
+
+def cluster_of(directory: Path, fields: str) -> Cluster:
+    file = directory / "cluster.yaml"
+    file.write_text(f"apiVersion: podwire.dev/v1alpha1\nkind: Cluster\n{fields}\n")
+    return Cluster(file, time="virtual")
+
+
+@pytest.mark.podwire(time="virtual")
+@pytest.mark.parametrize(
+    ("fields", "tunnel", "flush"),
+    [
+        ("network: {type: flannel, backend: host-gw}\nera: '2017'", "direct", "iptables -t nat -F"),
+        (
+            "network: {type: calico, ipipMode: Never, vxlanMode: Always}\n"
+            "kubeProxy: {mode: nftables}",
+            "vxlan",
+            "nft flush ruleset",
+        ),
+    ],
+)
+async def test_other_backends(tmp_path: Path, fields: str, tunnel: str, flush: str) -> None:
+    async with cluster_of(tmp_path, f"nodes: 2\n{fields}") as cluster:
+        await set_scene(cluster)
+        await asyncio.sleep(2)
+        await assert_healthy(cluster)
+        tunnels = (await state_of(cluster, "node-0"))["tunnels"]
+        assert [(each["kind"], each["peers"]) for each in tunnels] == [(tunnel, ["node-1"])]
+        await sh(cluster, "node-0", flush)
+        found = (await state_of(cluster, "node-0"))["mismatches"]
+        assert ("kube-proxy", "rules") in [(each["daemon"], each["kind"]) for each in found]
+        for each in found:
+            await sh(cluster, "node-0", each["repair"])
+        await asyncio.sleep(2)
+        await assert_healthy(cluster)
+
+
+@pytest.mark.podwire(time="virtual")
+async def test_a_route_that_cannot_be_installed_has_a_reason(tmp_path: Path) -> None:
+    fields = """network: {type: flannel, backend: host-gw}
+dns: false
+nodeNetwork: {cidr: 10.10.64.0/19, gateway: 10.10.64.1}
+nodes: [{name: a, ip: 10.10.68.222/20}, {name: b, ip: 10.10.95.205/20}]"""
+    async with cluster_of(tmp_path, fields) as cluster:
+        await asyncio.sleep(2)
+        (found,) = (await state_of(cluster, "a"))["mismatches"]
+    assert (found["kind"], found["peer"], found["repair"]) == ("route", "b", "")
+    assert "host-gw cannot cross a router" in found["reason"]

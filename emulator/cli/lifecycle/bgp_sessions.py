@@ -1,0 +1,64 @@
+"""The BGP sessions that ``podwire status`` shows."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.base.notices import format_time
+from podwire.emulator.cli.lifecycle.health import RESPONSE_TIMEOUT_S
+from podwire.emulator.host.control.node import NodeClient
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from podwire.emulator.host.control.node_state import Session
+    from podwire.emulator.host.control.supervisor_messages import ComponentStatus
+
+# One failed node of a large mesh takes a session from each of the others.
+MAX_LINES: Final = 20
+
+
+async def add_bgp_sessions(nodes: Iterable[ComponentStatus]) -> None:
+    """Give each responding node that has a BGP speaker its ``bgp_sessions``."""
+    speakers = (node for node in nodes if "bgp" in node and node.get("responding", True))
+    await asyncio.gather(*map(_add, speakers))
+
+
+async def _add(node: ComponentStatus) -> None:
+    # A node of an earlier release does not have the method.
+    with contextlib.suppress(PodwireError, OSError):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S), NodeClient(node["control"]) as client:
+            sessions = await client.sessions()
+            node["bgp_sessions"] = [each for each in sessions if each["protocol"] == "BGP"]
+
+
+def bgp_lines(nodes: Iterable[ComponentStatus]) -> list[str]:
+    """A summary, then the sessions that are down; one between two nodes counts once."""
+    # The end that is not established, if there is one.
+    ends: dict[frozenset[str], tuple[str, Session]] = {}
+    for node in nodes:
+        for each in node.get("bgp_sessions", ()):
+            pair = frozenset((node["name"], each["peer"] or each["address"]))
+            known = ends.get(pair)
+            if known is None or (not each["up"] and (known[1]["up"] or not known[1]["error"])):
+                ends[pair] = (node["name"], each)
+    if not ends:
+        return []
+    down = [_describe(name, each) for name, each in ends.values() if not each["up"]]
+    lines = [f"BGP sessions: {len(ends) - len(down)} of {len(ends)} established", *down[:MAX_LINES]]
+    if len(down) > MAX_LINES:
+        lines.append(f"  and {len(down) - MAX_LINES} more (podwire status -o json)")
+    return lines
+
+
+def _describe(node: str, session: Session) -> str:
+    peer = f"{session['peer']} ({session['address']})" if session["peer"] else session["address"]
+    text = f"  {node} to {peer}: {session['state']}"
+    if session["error"]:
+        text += f", {session['error']}"
+    if session["timer"]:
+        text += f"; {session['timer']} expires in {format_time(session['expires_in_s'])}"
+    return text
