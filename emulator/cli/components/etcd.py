@@ -92,7 +92,7 @@ def run(args: argparse.Namespace) -> int:
 
 async def _serve(options: Options, is_open: bool, command_line: list[str], env: RoleEnv) -> Any:
     from podwire.emulator.cli.components.fault_switch import FaultSwitch
-    from podwire.emulator.cluster.state.switches import etcd_switch
+    from podwire.emulator.cluster.state.switches import etcd_switch, remove_stale_etcd_switches
     from podwire.etcd.server.daemon import run_etcd
 
     _direct_log(options)
@@ -102,6 +102,7 @@ async def _serve(options: Options, is_open: bool, command_line: list[str], env: 
 
     def ready(info: str) -> None:
         # Only now are the addresses known to be this server's.
+        remove_stale_etcd_switches()
         config = options.config
         for host, port, *_ in config.listen_at or [(config.listen_host, config.listen_port)]:
             if port:

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import json
 import os
 import socket
+import time
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote, urlsplit
 
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
 # A node's status with its Services is the longest response.
 MAX_RESPONSE_BYTES: Final = 16 << 20
+# A newer socket may belong to a server that is about to listen.
+STALE_AFTER_S: Final = 10.0
 
 
 def switch_of(directory: Path, component: str) -> Path:
@@ -46,6 +50,17 @@ def find_etcd_switch(endpoints: Iterable[str]) -> Path | None:
             if os.path.exists(path := etcd_switch(each, url.port or 0)):
                 return path
     return None
+
+
+def remove_stale_etcd_switches() -> None:
+    """Remove the sockets of killed etcd servers, which no ``podwire down`` would."""
+    for path in home().glob(".etcd-*"):
+        with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as probe:
+            if path.is_socket() and time.time() - path.stat().st_mtime > STALE_AFTER_S:
+                probe.setblocking(False)
+                with short_address(path) as address:
+                    if probe.connect_ex(address) == errno.ECONNREFUSED:
+                        path.unlink()
 
 
 @contextlib.contextmanager
