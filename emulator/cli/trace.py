@@ -1,4 +1,4 @@
-"""podwire trace: send one real probe and show every hop it took, on every node."""
+"""podwire trace: probe a target as a client would, and show the path and the cause of a failure."""
 
 from __future__ import annotations
 
@@ -9,14 +9,13 @@ from typing import TYPE_CHECKING
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
-from podwire.emulator.cluster.client.tracing import DEFAULT_TIMEOUT_S, trace
+from podwire.emulator.cluster.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
+from podwire.emulator.cluster.diagnosis.tracing import trace
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 
 if TYPE_CHECKING:
     import argparse
-
-    from podwire.emulator.cluster.client.tracing import Traced
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -33,9 +32,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--timeout",
         type=float,
-        default=DEFAULT_TIMEOUT_S,
         metavar="SECONDS",
-        help=f"seconds to wait for a response (default: {DEFAULT_TIMEOUT_S:g})",
+        help=f"seconds to wait for a response (default: {DEFAULT_TIMEOUT_S:g}, or "
+        f"{PATIENT_TIMEOUT_S:g} for delayed packets and HTTP responses)",
+    )
+    parser.add_argument(
+        "-k", "--insecure", action="store_true", help="accept any certificate of an https server"
     )
     parser.add_argument(
         "-o",
@@ -45,16 +47,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="output format (default: text)",
     )
     parser.add_argument(
-        "-v", "--verbose", action="store_true", help="show every rule and all packet fields"
+        "-v", "--verbose", action="store_true", help="show every step, rule and packet field"
     )
     parser.add_argument(
-        "source", metavar="FROM", help="the node, client or pod that sends the probe"
+        "source",
+        metavar="FROM",
+        help="the node, client, pod or deployment/NAME that sends the probe",
     )
     parser.add_argument(
         "target",
         metavar="TO[:PORT]",
-        help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, a node, a "
-        "client, or etcd; without a port, the probe is a ping",
+        help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, another DNS "
+        "name, deployment/NAME, ingress/NAME, an http or https URL, a node, a client, or etcd;"
+        " without a port, the probe is a ping",
     )
 
 
@@ -63,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 async def _run(args: argparse.Namespace) -> int:
-    if not 0 < args.timeout < math.inf:
+    if args.timeout is not None and not 0 < args.timeout < math.inf:
         raise UsageError(f"--timeout must be a positive number of seconds, got {args.timeout:g}")
     status = await fetch_status(args)
     async with RestClient(
@@ -78,14 +83,8 @@ async def _run(args: argparse.Namespace) -> int:
             namespace=args.namespace,
             udp=args.udp,
             timeout_s=args.timeout,
+            insecure=args.insecure,
         )
-    print(_as_json(traced) if args.output == "json" else traced.text(verbose=args.verbose))
-    return 0 if traced.answer["ok"] else 1
-
-
-def _as_json(traced: Traced) -> str:
-    """``{"probe", "steps", "answer"}``; each step also names its pod, "" outside of pods."""
-    shown = {key: value for key, value in traced.probe.items() if key != "token"}
-    steps = [{**step, "pod": traced.pods.get(step["netns"], "")} for step in traced.steps]
-    result = {"probe": shown, "steps": steps, "answer": traced.answer}
-    return json.dumps({**result, "cause": traced.cause, "remedy": traced.remedy}, indent=2)
+    is_json = args.output == "json"
+    print(json.dumps(traced.to_json(), indent=2) if is_json else traced.text(verbose=args.verbose))
+    return 0 if traced.delivered else 1

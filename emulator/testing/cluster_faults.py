@@ -30,22 +30,31 @@ class ClusterFaults(ClusterObjects):
     """Traces, captures and faults."""
 
     async def trace(
-        self, source: str, target: str, *, udp: bool = False, namespace: str = "default"
+        self,
+        source: str,
+        target: str,
+        *,
+        udp: bool = False,
+        namespace: str = "default",
+        insecure: bool = False,
     ) -> Trace:
-        """Send one probe packet and return its ``Trace``, like ``podwire trace``.
+        """Probe a target as a client would and return the ``Trace``, like ``podwire trace``.
 
-        ``source`` is a pod or node.  ``target`` is an IP address, a pod, a Service or a node,
-        followed by ``:PORT`` for a TCP SYN, or for a UDP datagram with ``udp=True``.  Without a
-        port, the probe is a ping.  Pods and Services are looked up in ``namespace``.
+        ``source`` is a pod, a workload such as ``deployment/shop``, or a node.  ``target`` is an IP
+        address, a name, a pod, a workload, a Service or a node, followed by ``:PORT`` for TCP, or
+        for UDP with ``udp=True``.  Without a port, the probe is a ping.  An http or https URL, or
+        ``ingress/NAME``, is also requested; ``insecure=True`` accepts any certificate.  Objects are
+        looked up in ``namespace``.
 
-        A lost probe is not an error: check ``Trace.delivered``.  Raises ``UsageError`` for an
-        unknown name, and ``PodwireError`` if the source's node does not respond.
+        A failure is not an error: check ``Trace.delivered``.  Raises ``UsageError`` for a name that
+        matches nothing, and ``PodwireError`` if the source's node does not respond.
         """
         api = self._api.client
         for name in (source, target):
             check_text("trace", name, "pass one name")
         with python_remedies():
-            return Trace.of(await self._machines.trace(api, namespace, source, target, udp))
+            traced = await self._machines.trace(api, namespace, source, target, udp, insecure)
+            return Trace.of(traced)
 
     async def diagnose(self) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.

@@ -9,7 +9,8 @@ from podwire.emulator.cluster.client.trace_text import heading
 from podwire.emulator.net.wire.describe import describe_packet
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.cluster.diagnosis.core.path import Stage
+    from podwire.emulator.cluster.diagnosis.traced import Traced
 
 
 class Completed(NamedTuple):
@@ -38,13 +39,13 @@ class Hop(NamedTuple):
 class Trace:
     """The result of ``Cluster.trace``: the path of one probe.
 
-    ``delivered`` is True if the target sent the expected response.  ``hops`` lists each ``Hop`` in
+    ``delivered`` is True if the client would succeed.  ``hops`` lists each ``Hop`` in
     order.  ``reason`` describes the response, or why there was none.  ``text``, which ``str()``
     also returns, is the output of ``podwire trace``.  ``cause`` names the root cause of a failure
     or a degradation, and ``remedy`` how to repair it; both are ``""`` if the target is healthy.
+    ``path`` has the stages of the short path, as in ``podwire trace -o json``.
     """
 
-    # Whether the target answered as it does when all is well.
     delivered: bool
     hops: tuple[Hop, ...]
     # The answer, or why there was none.
@@ -52,6 +53,7 @@ class Trace:
     text: str = field(repr=False)
     cause: str = ""
     remedy: str = ""
+    path: tuple[Stage, ...] = field(default=(), repr=False)
 
     def __str__(self) -> str:
         return self.text
@@ -69,9 +71,14 @@ class Trace:
             else:
                 hops.append(Hop(step["node"], traced.pods.get(step["netns"], ""), (text,)))
             place = here
-        delivered = bool(traced.answer["ok"])
         return cls(
-            delivered, tuple(hops), traced.result, traced.text(), traced.cause, traced.remedy
+            traced.delivered,
+            tuple(hops),
+            traced.reason,
+            traced.text(),
+            traced.cause,
+            traced.remedy,
+            tuple(traced.path),
         )
 
 

@@ -291,10 +291,18 @@ class SyncCluster:
         return self._do(self._cluster.url(service, port=port, namespace=namespace))
 
     def trace(
-        self, source: str, target: str, *, udp: bool = False, namespace: str = "default"
+        self,
+        source: str,
+        target: str,
+        *,
+        udp: bool = False,
+        namespace: str = "default",
+        insecure: bool = False,
     ) -> Trace:
-        """Send one probe packet and return its ``Trace``; see ``Cluster.trace``."""
-        return self._do(self._cluster.trace(source, target, udp=udp, namespace=namespace))
+        """Probe a target and return the ``Trace``; see ``Cluster.trace``."""
+        return self._do(
+            self._cluster.trace(source, target, udp=udp, namespace=namespace, insecure=insecure)
+        )
 
     def diagnose(self) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first; see ``Cluster.diagnose``."""

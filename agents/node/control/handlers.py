@@ -6,6 +6,7 @@ import os
 from typing import TYPE_CHECKING, cast
 
 from podwire.agents.node.control.observe import Observer
+from podwire.agents.node.control.tracing import Tracer
 from podwire.agents.node.core.dns_service import name_of_dns
 from podwire.agents.node.full_tables import FullTables
 from podwire.agents.node.laptop import PROXY_PORT, prepare_laptop
@@ -78,6 +79,7 @@ class Handlers:
                 NodeMethod.ALL_ARE_THERE: self._all_are_there,
                 NodeMethod.UNTIL_CONNECTED: self._until_connected,
                 **Observer(self._kernel, self._env).handlers(),
+                **Tracer(self._kernel, self._env, self._services).handlers(),
             },
             self._env.log,
             taking_over={NodeUpgrade.USE_SOCKET: self._use_socket, NodeUpgrade.JOIN: self._join},

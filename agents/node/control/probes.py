@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, parse_ip
 from podwire.emulator.net.stack.sock.tcp import Endpoint
-from podwire.emulator.net.stack.sock.tcp_state import State
 from podwire.emulator.net.stack.trace import TraceFilter
 from podwire.emulator.net.wire import icmpv4
 
@@ -30,6 +29,13 @@ KINDS: Final = ("tcp", "icmp", "udp")
 TOKEN_BYTES: Final = 16
 # Payload of ping by default.
 PING_BYTES: Final = 56
+# How far before the next sequence number a full-size segment begins.
+FULL_SIZE_OFFSET: Final = 16384
+# The ``ident`` of a UDP probe that is a DNS query; its token is the question's name.
+DNS_QUERY: Final = 1
+# After the ID: recursion desired, and one question.  After the name: type A, class IN.
+_QUERY_HEADER: Final = bytes.fromhex("0100 0001 0000 0000 0000")
+_QUERY_END: Final = bytes.fromhex("0001 0001")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +66,7 @@ class Probe:
     def filter(self) -> TraceFilter:
         """Return the filter that matches the probe."""
         if self.kind == "tcp":
-            return TraceFilter.tcp(self.number)
+            return TraceFilter.tcp(self.number, self.ident)
         if self.kind == "icmp":
             return TraceFilter.icmp(self.ident, self.number, self.token)
         return TraceFilter.udp(self.token)
@@ -70,6 +76,8 @@ class Probe:
         if self.kind == "icmp":
             return f"ICMP echo request {self.src} > {self.dst}"
         what = "TCP SYN" if self.kind == "tcp" else "UDP datagram"
+        if self.ident:
+            what = "full-size TCP segment" if self.kind == "tcp" else "DNS query"
         return f"{what} {self.src} > {self.dst}:{self.port}"
 
 
@@ -85,6 +93,11 @@ def plan(request: Mapping[str, Any], rng: random.Random, ping: PingSocket | None
     """Return a probe with random identifiers; ``ping`` is the socket for a ping."""
     port, udp = request["port"], request["udp"]
     kind = "icmp" if ping is not None else "udp" if udp else "tcp"
+    if question := request.get("question"):
+        token = _in_random_case(question, rng) + _QUERY_END
+        return Probe(
+            kind, request["src"], request["dst"], port, rng.getrandbits(16), DNS_QUERY, token
+        )
     return Probe(
         kind,
         request["src"],
@@ -94,6 +107,13 @@ def plan(request: Mapping[str, Any], rng: random.Random, ping: PingSocket | None
         ping.ident if ping is not None else 0,
         rng.randbytes(TOKEN_BYTES),
     )
+
+
+def _in_random_case(name: str, rng: random.Random) -> bytes:
+    """Encode a name so that it identifies one query; servers repeat the case of a question."""
+    mixed = "".join(rng.choice((each.lower(), each.upper())) for each in name)
+    labels = [label.encode()[:63] for label in mixed.split(".") if label]
+    return b"".join(bytes([len(label)]) + label for label in labels).ljust(3, b"\0") + b"\0"
 
 
 def namespace_of(kernel: Kernel, ip: int) -> NetNs:
@@ -106,7 +126,7 @@ def namespace_of(kernel: Kernel, ip: int) -> NetNs:
 
 
 async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
-    """Connect, then close the connection immediately."""
+    """Send a SYN, and reset the connection before the application can accept it."""
     try:
         connection = ns.sockets.tcp_connect(
             Endpoint(parse_ip(probe.dst), probe.port), iss=probe.number
@@ -114,19 +134,25 @@ async def send_tcp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
     except OSError as error:
         return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
     changed = asyncio.Event()
-    connection.notify = changed.set
+    is_open = False
+
+    def on_change() -> None:
+        nonlocal is_open
+        is_open, connection.notify = connection.connected, _ignore
+        connection.abort()
+        changed.set()
+
+    connection.notify = on_change
     try:
         async with asyncio.timeout(timeout_s):
             await changed.wait()
     except TimeoutError:
         return ProbeResult(False, f"no response within {timeout_s:g} s", answered=False)
     finally:
-        closed, error_number = connection.state is State.CLOSED, connection.error
         connection.notify = _ignore
-        if not closed:
-            connection.abort()
-    if closed:
-        return ProbeResult(False, f"response: {os.strerror(error_number)}", answered=True)
+        connection.abort()
+    if not is_open:
+        return ProbeResult(False, f"response: {os.strerror(connection.error)}", answered=True)
     return ProbeResult(True, f"response: SYN,ACK; {probe.dst}:{probe.port} is open", answered=True)
 
 
@@ -175,11 +201,15 @@ _UNREACHABLE: Final = {
 
 async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
     """Send one datagram with the token; a reply that repeats it is traced, too."""
-    sock = ns.sockets.udp_bind(remote=Endpoint(parse_ip(probe.dst), probe.port))
+    try:
+        sock = ns.sockets.udp_bind(remote=Endpoint(parse_ip(probe.dst), probe.port))
+    except OSError as error:
+        return ProbeResult(False, f"not sent: {error.strerror}", answered=False)
+    header = probe.number.to_bytes(2) + _QUERY_HEADER if probe.ident == DNS_QUERY else b""
     arrived = asyncio.Event()
     sock.notify = arrived.set
     try:
-        sock.send(probe.token)
+        sock.send(header + probe.token)
         async with asyncio.timeout(timeout_s):
             await arrived.wait()
         if error := sock.take_error():

@@ -6,12 +6,15 @@ import ipaddress
 import re
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.emulator.net.addr import Prefix, parse_ip
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
 from podwire.emulator.net.faults import impairments, machine, machine_links
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterable, Mapping, Sequence, Set
 
+    from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Machine
 
@@ -195,3 +198,27 @@ def _has_endpoints(service: Mapping[str, Any], slices: Iterable[Mapping[str, Any
             if conditions.get("ready", True) or conditions.get("serving"):
                 return True
     return False
+
+
+def explain(
+    attempt: Attempt, evidence: Evidence, pods: Mapping[str, str], faults: Iterable[Fault]
+) -> Finding | None:
+    """Return the cause of a failed connection, or None."""
+    failed = next((e for e in attempt.exchanges if e.failed and e.purpose == "connect"), None)
+    if failed is None:
+        return None
+    machines, steps, ip = evidence.topology.by_name, failed.steps, failed.address
+    silent = {format_ip(machines[n].ip): why for n, why in evidence.silent.items() if n in machines}
+    owners = {address: owner.node for address, owner in evidence.owners.items()}
+    ranges = {"pod_cidr": evidence.pod_cidr, "service_cidr": evidence.service_cidr}
+    services, slices = evidence.all("Service"), evidence.all("EndpointSlice")
+    taken = {*owners, *(each["spec"].get("clusterIP") for each in services)}
+    cause = (
+        silent_machine(steps, silent)
+        or cut_link(steps, owners, faults)
+        or outside_the_cluster(machines.get(attempt.client.node), ip, ranges)
+        or service_cause(services, slices, ip, failed.port, failed.protocol == "udp")
+        or refusing(steps, pods)
+        or nobodys(ip, evidence.pod_cidr, evidence.service_cidr, taken)
+    )
+    return Finding("probe", Depth.SERVICE, cause, "", Subject("Address", ip)) if cause else None

@@ -15,12 +15,14 @@ if TYPE_CHECKING:
         ExecInput,
         ExecOutput,
         FaultMessage,
+        LookupOutcome,
         Namespace,
         NodeAddress,
         NodeStatus,
         PlannedProbe,
         PodReport,
         ProbeOutcome,
+        RequestOutcome,
         Step,
     )
     from podwire.emulator.host.control.node_state import NodeState, Session
@@ -96,9 +98,16 @@ class NodeClient(TypedClient):
         routes = await self._call(NodeMethod.ROUTES_TO, addresses=addresses)
         return cast("dict[str, list[str]]", routes)
 
-    async def probe_plan(self, src: str, dst: str, port: int, udp: bool = False) -> PlannedProbe:
-        """Prepare a probe from one of the node's addresses; port 0 means a ping."""
-        probe = await self._call(NodeMethod.PROBE_PLAN, src=src, dst=dst, port=port, udp=udp)
+    async def probe_plan(
+        self, src: str, dst: str, port: int, udp: bool = False, question: str = ""
+    ) -> PlannedProbe:
+        """Prepare a probe from one of the node's addresses; port 0 means a ping.
+
+        With a ``question``, the UDP probe is a DNS query for that name.
+        """
+        probe = await self._call(
+            NodeMethod.PROBE_PLAN, src=src, dst=dst, port=port, udp=udp, question=question
+        )
         return cast("PlannedProbe", probe)
 
     async def trace_arm(self, probe: PlannedProbe) -> None:
@@ -113,6 +122,89 @@ class NodeClient(TypedClient):
     async def trace_collect(self) -> list[Step]:
         """Stop recording, and return the steps since ``trace_arm``."""
         return cast("list[Step]", await self._call(NodeMethod.TRACE_COLLECT))
+
+    async def trace_arm_all(self, probes: Sequence[PlannedProbe], timeout_s: float) -> None:
+        """Start recording the steps of probes that will wait for ``timeout_s``."""
+        await self._call(NodeMethod.TRACE_ARM_ALL, probes=list(probes), timeout_s=float(timeout_s))
+
+    async def probe_all(
+        self, probes: Sequence[PlannedProbe], timeout_s: float
+    ) -> list[ProbeOutcome]:
+        """Send the first probe and then the others together, and wait for the responses."""
+        outcomes = await self._call(
+            NodeMethod.PROBE_ALL, probes=list(probes), timeout_s=float(timeout_s)
+        )
+        return cast("list[ProbeOutcome]", outcomes)
+
+    async def trace_collect_all(self, probes: Sequence[PlannedProbe]) -> list[list[Step]]:
+        """Stop recording these probes, and return the steps of each."""
+        steps = await self._call(NodeMethod.TRACE_COLLECT_ALL, probes=list(probes))
+        return cast("list[list[Step]]", steps)
+
+    async def probe_lookup(
+        self, namespace: str, pod: str, name: str, *, hosts_only: bool, timeout_s: float
+    ) -> LookupOutcome | None:
+        """Resolve a name as a pod's programs do.
+
+        Returns None if no container has started, or if ``hosts_only`` finds nothing.
+        """
+        outcome = await self._call(
+            NodeMethod.PROBE_LOOKUP,
+            namespace=namespace,
+            pod=pod,
+            name=name,
+            hosts_only=hosts_only,
+            timeout_s=float(timeout_s),
+        )
+        return cast("LookupOutcome | None", outcome)
+
+    async def probe_request(
+        self,
+        src: str,
+        dst: str,
+        port: int,
+        head: bytes,
+        *,
+        server_name: str,
+        insecure: bool,
+        timeout_s: float,
+    ) -> RequestOutcome:
+        """Send an HTTP request, over TLS unless ``server_name`` is ""."""
+        outcome = await self._call(
+            NodeMethod.PROBE_REQUEST,
+            src=src,
+            dst=dst,
+            port=port,
+            head=head,
+            server_name=server_name,
+            insecure=insecure,
+            timeout_s=float(timeout_s),
+        )
+        return cast("RequestOutcome", outcome)
+
+    async def probe_hold(self, probe: PlannedProbe, timeout_s: float) -> list[PlannedProbe]:
+        """Open a probe's connection until ``probe_release``.
+
+        Returns the full-size probes of the client and of the server, or none without a connection.
+        """
+        planned = await self._call(NodeMethod.PROBE_HOLD, probe=probe, timeout_s=float(timeout_s))
+        return cast("list[PlannedProbe]", planned)
+
+    async def probe_full_size(
+        self, probe: PlannedProbe, mtu: int, timeout_s: float
+    ) -> ProbeOutcome | None:
+        """Send an armed full-size probe, of at most ``mtu`` bytes unless that is 0.
+
+        Returns None if there is nothing to test.
+        """
+        outcome = await self._call(
+            NodeMethod.PROBE_FULL_SIZE, probe=probe, mtu=mtu, timeout_s=float(timeout_s)
+        )
+        return cast("ProbeOutcome | None", outcome)
+
+    async def probe_release(self, probe: PlannedProbe) -> None:
+        """Reset the connection of ``probe_hold``."""
+        await self._call(NodeMethod.PROBE_RELEASE, probe=probe)
 
     # Convergence
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, NotRequired, TypedDict, final
+from typing import TYPE_CHECKING, Literal, NamedTuple, NotRequired, TypedDict, final
 
 if TYPE_CHECKING:
     from podwire.emulator.net.steps import ChosenRoute, Header, MatchedRule
@@ -138,6 +138,31 @@ class ProbeOutcome(TypedDict):
     ok: bool
     text: str
     answered: bool
+    round_trip_s: NotRequired[float]
+
+
+class LookupOutcome(TypedDict):
+    """The result of a pod's resolver; see ``Lookup``.
+
+    ``question`` is the complete name that has the addresses, or the first one that was tried.
+    """
+
+    source: Literal["hosts", "dns"]
+    addresses: list[str]
+    aliases: list[str]
+    error: str
+    servers: list[str]
+    search: list[str]
+    question: str
+    duration_s: float
+
+
+class RequestOutcome(TypedDict):
+    """The result of an HTTP request; ``status`` is 0 without a response."""
+
+    result: str
+    text: str
+    status: int
 
 
 class Step(TypedDict):

@@ -293,7 +293,7 @@ class Kernel:
     def trace_arm(self, wanted: TraceFilter) -> TraceBuffer:
         """Record every step of packets that match; ``disarm()`` the buffer to stop.
 
-        A second trace takes the place of the first.
+        Several traces can be armed; a packet belongs to the newest one that it matches.
         """
         self.tracer = TraceBuffer(self, wanted)
         self.invalidate_flows()

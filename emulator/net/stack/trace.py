@@ -20,6 +20,8 @@ MAX_STEPS: Final = 4096
 MAX_DEPTH: Final = 3
 # Shortest UDP payload token: a shorter one matches other packets.
 MIN_TOKEN: Final = 8
+# The bytes that a server may have sent since its full-size segment was planned.
+MAX_ADVANCE: Final = 16384
 # The direction of the packets whose flags tell it.
 _DIRECTIONS: Final = {
     "S": "request",
@@ -71,9 +73,12 @@ class TraceFilter(NamedTuple):
     token: bytes = b""
 
     @classmethod
-    def tcp(cls, seq: int) -> TraceFilter:
-        """The SYN with this sequence number, and what acknowledges it: SYN,ACK or RST."""
-        return cls(TCP, number=seq & 0xFFFFFFFF)
+    def tcp(cls, seq: int, offset: int = 0) -> TraceFilter:
+        """The SYN with this sequence number, and what acknowledges it: SYN,ACK or RST.
+
+        With an ``offset``, the segment that begins so far before ``seq``, and the peer's ACKs.
+        """
+        return cls(TCP, number=seq & 0xFFFFFFFF, ident=offset)
 
     @classmethod
     def icmp(cls, ident: int, seq: int, token: bytes = b"") -> TraceFilter:
@@ -123,9 +128,12 @@ class TraceFilter(NamedTuple):
         if len(body) < 8:
             return False
         if self.proto == TCP:
-            after = (self.number + 1) & 0xFFFFFFFF
-            acknowledges = bool(tcp.flags_of(body, 0) & tcp.ACK) and tcp.ack_of(body, 0) == after
-            return tcp.seq_of(body, 0) == self.number or acknowledges
+            if tcp.seq_of(body, 0) == (self.number - self.ident) & 0xFFFFFFFF:
+                return True
+            if not tcp.flags_of(body, 0) & tcp.ACK:
+                return False
+            advance = (tcp.ack_of(body, 0) - self.number - 1) & 0xFFFFFFFF
+            return advance <= (MAX_ADVANCE if self.ident else 0)
         if self.proto == ICMP:
             kind, _ = icmpv4.type_and_code(body, 0)
             has_token = self.token != b"" and self.token in body[icmpv4.HEADER_LEN :]
@@ -145,12 +153,17 @@ class TraceBuffer:
         self._wanted = wanted
         self.steps: list[TraceStep] = []
         self.lost = 0
+        # The trace that was armed before this one; the kernel's ``tracer`` is the newest.
+        self._older = kernel.tracer
         # The sources of the requests seen so far; a packet to one of them is a reply.
         self._sources: set[tuple[str, int]] = set()
 
     def match(self, data: bytes) -> TraceBuffer | None:
         """The trace for a packet that enters this node; None if it does not match."""
-        return self if self._wanted.matches(data) else None
+        trace: TraceBuffer | None = self
+        while trace is not None and not trace._wanted.matches(data):
+            trace = trace._older
+        return trace
 
     def step(
         self, netns: str, stage: str, detail: str, packet: Packet, facts: Facts | None = None
@@ -212,6 +225,12 @@ class TraceBuffer:
 
     def disarm(self) -> None:
         """Stop tracing; packets that already have the trace still record their steps."""
-        if self._kernel.tracer is self:
-            self._kernel.tracer = None
+        newer = self._kernel.tracer
+        if newer is self:
+            self._kernel.tracer = self._older
             self._kernel.invalidate_flows()
+            return
+        while newer is not None and newer._older is not self:
+            newer = newer._older
+        if newer is not None:
+            newer._older = self._older

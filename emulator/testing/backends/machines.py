@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.status import machines_of
-from podwire.emulator.cluster.client.tracing import trace
+from podwire.emulator.cluster.diagnosis.tracing import trace
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import PODS
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Sequence
     from pathlib import Path
 
-    from podwire.emulator.cluster.client.tracing import Traced
+    from podwire.emulator.cluster.diagnosis.traced import Traced
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
     from podwire.emulator.host.control.transport import Connector
@@ -198,7 +198,7 @@ class Machines(ABC):
             yield packets
 
     async def trace(
-        self, api: RestClient, namespace: str, source: str, target: str, udp: bool
+        self, api: RestClient, namespace: str, source: str, target: str, udp: bool, insecure: bool
     ) -> Traced:
         """Send a probe and follow it through the nodes."""
         await self.check_working(source)
@@ -211,5 +211,6 @@ class Machines(ABC):
             target,
             namespace=namespace,
             udp=udp,
+            insecure=insecure,
             transport=self.transport,
         )

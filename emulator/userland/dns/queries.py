@@ -52,7 +52,7 @@ async def find(
     try:
         while True:
             step = next(resolution) if replies is None else resolution.send(replies)
-            replies = await _query(client, step)
+            replies = await query(client, step)
     except StopIteration as done:
         found: Found = done.value
         return found
@@ -60,7 +60,8 @@ async def find(
         raise socket.gaierror(error.number, str(error)) from None
 
 
-async def _query(client: StubClient, step: Round) -> list[Reply | None]:
+async def query(client: StubClient, step: Round) -> list[Reply | None]:
+    """Send one round of questions; the reply to an unanswered one is None."""
     try:
         responses = await client.send(
             (step.server, DNS_PORT),
@@ -84,7 +85,7 @@ async def name_of(network: StackNetwork, address: str, resolv_conf: str, rng: ra
     question = Request(name, name, int(PTR), 1, NO_CLIENT, 0.0, id=rng.getrandbits(16))
     for server in config.nameservers * config.attempts:
         step = Round(server, (question,), config.use_tcp, config.timeout_s)
-        (reply,) = await _query(StubClient(network), step)
+        (reply,) = await query(StubClient(network), step)
         if reply is not None and reply.answer:
             return reply.answer[-1].data.to_text().rstrip(".")
         if reply is not None and reply.rcode in (NOERROR, NXDOMAIN):

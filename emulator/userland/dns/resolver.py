@@ -27,10 +27,10 @@ class Resolver:
         rng: random.Random,
         env: Mapping[str, str] | None = None,
     ) -> None:
-        self._network = network
+        self.network = network
         self._read = read
-        self._libc = libc
-        self._rng = rng
+        self.libc = libc
+        self.rng = rng
         self._env = env or {}
         self._ipv4_only = False
 
@@ -42,18 +42,21 @@ class Resolver:
 
     async def __call__(self, name: str) -> list[str]:
         """The IPv4 addresses of a name; raises socket.gaierror."""
-        if found := self._from_hosts(name):
+        if found := self.from_hosts(name):
             return found
         # Many nodes never ask, and it takes 3 MB.
-        from podwire.emulator.userland.dns.core.resolv_conf import with_environment
         from podwire.emulator.userland.dns.queries import look_up
 
-        config = self._text("/etc/resolv.conf")
-        if self._libc != "musl":
-            config = with_environment(config, self._env)
         return await look_up(
-            self._network, name, config, self._libc, self._rng, ipv4_only=self._ipv4_only
+            self.network, name, self.resolv_conf(), self.libc, self.rng, ipv4_only=self._ipv4_only
         )
+
+    def resolv_conf(self) -> str:
+        """The text of /etc/resolv.conf, with the changes that the environment makes."""
+        from podwire.emulator.userland.dns.core.resolv_conf import with_environment
+
+        config = self._text("/etc/resolv.conf")
+        return config if self.libc == "musl" else with_environment(config, self._env)
 
     def _text(self, path: str) -> str:
         try:
@@ -61,7 +64,8 @@ class Resolver:
         except OSError:
             return ""
 
-    def _from_hosts(self, name: str) -> list[str]:
+    def from_hosts(self, name: str) -> list[str]:
+        """The addresses that /etc/hosts has for a name."""
         wanted = name.lower().rstrip(".")
         found = []
         for line in self._text("/etc/hosts").splitlines():

@@ -94,7 +94,7 @@ class Attempt:
     """Everything that one ``podwire trace`` did.
 
     ``lookup`` is None if the target is an address.  ``sent`` and ``lost`` count the repeated probes
-    that measure partial loss.
+    that measure partial loss; ``losses`` are the lost ones, which are not among ``exchanges``.
     """
 
     client: Client
@@ -103,3 +103,4 @@ class Attempt:
     exchanges: tuple[Exchange, ...] = ()
     sent: int = 0
     lost: int = 0
+    losses: tuple[Exchange, ...] = ()

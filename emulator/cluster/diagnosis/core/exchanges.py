@@ -1,9 +1,9 @@
-"""Turns the outcome and the steps of a probe into an ``Exchange``."""
+"""Turns the outcomes and the steps of probes into ``Exchange``s."""
 
 from __future__ import annotations
 
-import re
-from typing import TYPE_CHECKING, Final
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from podwire.emulator.cluster.diagnosis.core.attempt import Exchange
 
@@ -13,33 +13,71 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Protocol, Purpose, Result
     from podwire.emulator.host.control.node_messages import PlannedProbe, ProbeOutcome, Step
 
-_ADDRESS: Final = r"\d+(?:\.\d+){3}"
-_ENDS: Final = re.compile(rf"IP ({_ADDRESS})(?:\.(\d+))? > ({_ADDRESS})(?:\.(\d+))?:")
+# A reply that is this much later than the fastest one answers a retransmission.
+RETRANSMITTED_S: Final = 0.9
 
 
-def endpoint_of(steps: Sequence[Step], address: str, port: int) -> tuple[str, int]:
-    """Return the destination of a request after all translation."""
-    source = ""
+class Probed(NamedTuple):
+    """A probe and what became of it."""
+
+    probe: PlannedProbe
+    exchange: Exchange
+    # An ICMP error or a RST counts, too.
+    answered: bool
+
+
+class Summary(NamedTuple):
+    """One probe for each endpoint, and how many were sent to the working ones and lost."""
+
+    probes: list[Probed]
+    sent: int
+    lost: list[Probed]
+
+
+def is_dropped(steps: Sequence[Step]) -> bool:
+    """Whether the probe or its reply was dropped; a flooded frame's other copies do not count."""
+    return any(step["event"] == "drop" and step["reason"] != "not_for_us" for step in steps)
+
+
+def arrival(steps: Sequence[Step]) -> Step | None:
+    """Return the step in which the probe reached a socket."""
     for step in steps:
-        found = _ENDS.findall(step["packet"])
-        if not found:
-            continue
-        # Inside a tunnel, the probe's header is the last one.
-        src, src_port, dst, dst_port = found[-1]
-        if source and src != source and (src, int(src_port or 0)) == (address, port):
-            break
-        if "unreachable" in step["packet"] or "exceeded" in step["packet"]:
-            break
-        if "Flags [R" in step["packet"] or "Flags [S.]" in step["packet"]:
-            break
-        if "echo reply" in step["packet"]:
-            break
-        source, address, port = src, dst, int(dst_port or 0)
-    return address, port
+        is_tunnelled = step["outer"] is not None
+        if step["event"] == "deliver" and step["direction"] == "request" and not is_tunnelled:
+            return step
+    return None
 
 
-def result_of(outcome: ProbeOutcome) -> Result:
-    """Classify the outcome of a probe."""
+def probed(
+    purpose: Purpose, probe: PlannedProbe, outcome: ProbeOutcome, steps: Sequence[Step]
+) -> Probed:
+    """Describe one probe."""
+    endpoint = probe["dst"], probe["port"]
+    for step in steps:
+        if step["direction"] != "request":
+            break
+        if step["header"]["protocol"] == probe["kind"]:
+            endpoint = step["header"]["dst"], step["header"]["dport"] if probe["port"] else 0
+    result, text = _result(outcome), outcome["text"]
+    if result == "no-reply" and purpose == "lookup":
+        result, text = "timeout", "no response to the DNS query"
+    elif result == "no-reply" and arrival(steps) is None:
+        result, text = "timeout", "the datagram did not arrive"
+    exchange = Exchange(
+        purpose,
+        cast("Protocol", probe["kind"]),
+        probe["dst"],
+        probe["port"],
+        result,
+        text,
+        tuple(steps),
+        *endpoint,
+        round_trip_s=outcome.get("round_trip_s"),
+    )
+    return Probed(probe, exchange, outcome["answered"])
+
+
+def _result(outcome: ProbeOutcome) -> Result:
     text = outcome["text"]
     if outcome["ok"]:
         return "ok" if outcome["answered"] else "no-reply"
@@ -48,20 +86,35 @@ def result_of(outcome: ProbeOutcome) -> Result:
     return "not-sent" if text.startswith("not sent") else "timeout"
 
 
-def exchange_of(
-    purpose: Purpose, probe: PlannedProbe, outcome: ProbeOutcome, steps: Sequence[Step]
-) -> Exchange:
-    """Describe one probe."""
-    protocol: Protocol = probe["kind"]  # type: ignore[assignment]
-    endpoint, endpoint_port = endpoint_of(steps, probe["dst"], probe["port"])
-    return Exchange(
-        purpose,
-        protocol,
-        probe["dst"],
-        probe["port"],
-        result_of(outcome),
-        outcome["text"],
-        tuple(steps),
-        endpoint,
-        endpoint_port,
-    )
+def summarize(probes: Sequence[Probed]) -> Summary:
+    """Reduce repeated probes; an endpoint works if it has answered, and has never refused."""
+    by_endpoint: dict[tuple[str, str], list[Probed]] = {}
+    for each in probes:
+        by_endpoint.setdefault((each.exchange.address, each.exchange.endpoint), []).append(each)
+    chosen, sent, lost = [], 0, []
+    for (address, endpoint), group in by_endpoint.items():
+        passed = [each for each in group if not each.exchange.failed]
+        rejected = [each for each in group if each.exchange.failed and each.answered]
+        if passed and not rejected:
+            fastest = min(each.exchange.round_trip_s or 0.0 for each in passed)
+            late = [each for each in group if _is_lost(each.exchange, fastest)]
+            first = next(each for each in passed if not _is_lost(each.exchange, fastest))
+            # The first probe also waits for ARP.
+            time = None if first.exchange.round_trip_s is None else fastest
+            chosen.append(first._replace(exchange=replace(first.exchange, round_trip_s=time)))
+            sent, lost = sent + len(group), lost + late
+        elif not rejected and address == endpoint and _works(probes, address):
+            # They were lost before another machine chose their endpoint.
+            sent, lost = sent + len(group), lost + group
+        else:
+            chosen.append((rejected or group)[0])
+    return Summary(chosen, sent, lost)
+
+
+def _works(probes: Sequence[Probed], address: str) -> bool:
+    return any(each.exchange.address == address and not each.exchange.failed for each in probes)
+
+
+def _is_lost(exchange: Exchange, fastest_s: float) -> bool:
+    is_late = (exchange.round_trip_s or 0.0) > fastest_s + RETRANSMITTED_S
+    return (exchange.failed or is_late) and is_dropped(exchange.steps)

@@ -280,6 +280,10 @@ class SocketTable(PassiveOpen, LocalDelivery):
         self._replies.clear()
         self._heap.clear()
 
+    def tcp_connections(self) -> list[TcpConnection]:
+        """Return the connections in all states."""
+        return list(self._connections.values())
+
     def reset_connections(self) -> None:
         """Reset all TCP connections, as if programs were killed."""
         for connection in list(self._connections.values()):

@@ -132,6 +132,12 @@ class TcpOutput:
         self._end(error)
         self.schedule(self)
 
+    def send_duplicate(self, seq: int, size: int) -> None:
+        """Send ``size`` bytes that the peer has already acknowledged, and therefore discards."""
+        ack, window = self.rcv.next & SEQ_MASK, self.rcv.window_field()
+        self._replies.append(Segment(seq & SEQ_MASK, ack, ACK, window, bytes(size)))
+        self.schedule(self)
+
     # -- what goes out -------------------------------------------------------------------------
 
     def segments_to_send(self, *, now: float) -> list[Segment]:

@@ -10,7 +10,7 @@ import pytest
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.trace import _run
-from podwire.emulator.cluster.client.tracing import Target, _target
+from podwire.emulator.cluster.diagnosis.targets import Target, Targets
 from podwire.emulator.cluster.spec.cluster_file import load_spec
 from podwire.emulator.cluster.spec.default_topology import default_topology
 from podwire.emulator.kube.client.errors import ApiError
@@ -23,8 +23,6 @@ SPECS: dict[str, dict[str, Any]] = {
     "web": {"clusterIP": "10.3.0.9"},
     # As 'podwire run --service' makes them.
     "pod": {"clusterIP": "10.3.0.8", "ports": [{"port": 8000}]},
-    "headless": {"clusterIP": "None"},
-    "elsewhere": {"type": "ExternalName", "externalName": "example.org"},
 }
 
 
@@ -34,8 +32,7 @@ class Api:
     async def list(self, resource: Any, namespace: str, *, label_selector: str) -> Any:
         assert (resource.plural, label_selector) == ("pods", "app=web")
         early = {"metadata": {"name": "early"}}
-        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
-        pods = [early, {"metadata": {"name": "pod"}, "status": ready}]
+        pods = [early, {"metadata": {"name": "pod"}, "status": {"podIP": "10.2.1.2"}}]
         return types.SimpleNamespace(items=pods)
 
     async def get(self, resource: Any, namespace: str, name: str) -> dict[str, Any]:
@@ -49,7 +46,7 @@ class Api:
 
 
 async def target(text: str, *, udp: bool = False) -> Target:
-    return await _target(Api(), NODES, text, "default", udp)  # type: ignore[arg-type]
+    return await Targets(Api(), NODES, "default").target(text, udp=udp)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize(
@@ -66,25 +63,24 @@ async def target(text: str, *, udp: bool = False) -> Target:
         ("web.shop:80", "10.3.0.9", 80),
         ("web.shop.svc.cluster.local:80", "10.3.0.9", 80),
         ("etcd:2379", "172.17.4.51", 2379),
+        ("https://web/a?b", "10.3.0.9", 443),
+        ("http://pod:8000", "10.3.0.8", 8000),
         ("gateway", "172.17.4.1", 0),
     ],
 )
 async def test_places_have_addresses(text: str, ip: str, port: int) -> None:
-    assert await target(text) == Target(text, ip, port)
+    found = await target(text)
+    assert (found.addresses, found.destination.port) == ((ip,), port)
 
 
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("headless:80", "Service 'headless' has no cluster IP; trace one of its pods"),
-        ("elsewhere:80", "Service 'elsewhere' has no cluster IP"),
-        ("early", "pod 'early' has no address yet"),
-        ("nobody", "is not an address, a node, or a pod or Service in namespace 'default'"),
-        (
-            "nobody.shop",
-            "'nobody' is not an address, a node, or a pod or Service in namespace 'shop'",
-        ),
-        ("example.org.uk", "'example.org.uk' is not an address"),
+        ("ftp://web", "is not an http or https URL"),
+        ("http://web:99999", "is not a valid URL"),
+        ("http://me@web", "is not a URL of the form"),
+        ("http://a b", "is not a URL of the form"),
+        ("ingress/none", "not found in namespace 'default'"),
         ("pod:\N{SUPERSCRIPT TWO}", "is not a port"),
         ("pod:0", "is not a port"),
         ("pod:" + "9" * 5000, "is not a port"),

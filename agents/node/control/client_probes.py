@@ -1,0 +1,130 @@
+"""What a probe does as the client's programs would: look up a name, and request a URL."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import re
+import ssl
+from typing import TYPE_CHECKING, Final
+
+import dns.rcode
+
+from podwire.emulator.userland.dns.core.lookup import LookupFailedError, addresses, candidates
+from podwire.emulator.userland.dns.core.rdata import CNAME
+from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
+from podwire.emulator.userland.dns.exchange import StubClient
+from podwire.emulator.userland.dns.queries import query
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_messages import LookupOutcome, RequestOutcome
+    from podwire.emulator.net.aio.stack import StackNetwork
+    from podwire.emulator.userland.dns.core.message import Reply
+    from podwire.emulator.userland.dns.resolver import Resolver
+
+_STATUS_LINE: Final = re.compile(rb"HTTP/\d(?:\.\d)? (\d{3})([ -~]{0,64})")
+
+
+async def look_up(resolver: Resolver, name: str, timeout_s: float) -> LookupOutcome:
+    """Resolve a name; a query that no server answers ends the search."""
+    config = parse_resolv_conf(resolver.resolv_conf())
+    outcome: LookupOutcome = {
+        "source": "hosts",
+        "addresses": resolver.from_hosts(name),
+        "aliases": [],
+        "error": "",
+        "servers": list(config.nameservers),
+        "search": list(config.search),
+        "question": candidates(name, config, resolver.libc)[0],
+        "duration_s": 0.0,
+    }
+    if outcome["addresses"]:
+        return outcome
+    outcome["source"], outcome["error"] = "dns", "NXDOMAIN" if config.nameservers else "unreachable"
+    clock = asyncio.get_running_loop().time
+    began, silences = clock(), 0
+    resolution = addresses(name, config, resolver.libc, resolver.rng)
+    client = StubClient(resolver.network)
+    try:
+        async with asyncio.timeout(timeout_s):
+            step = next(resolution)
+            while silences < len(config.nameservers) * config.attempts:
+                asked_at = clock()
+                replies = await query(client, step)
+                reply = replies[0]
+                silences = silences + 1 if reply is None else 0
+                if reply is None or replies[-1] is None:
+                    is_early = clock() - asked_at < step.timeout_s / 2
+                    outcome["error"] = "unreachable" if is_early else "timeout"
+                else:
+                    _note(outcome, reply)
+                step = resolution.send(replies)
+    except StopIteration as done:
+        outcome["addresses"], outcome["error"] = done.value.addresses, ""
+        outcome["question"] = f"{done.value.name}."
+    except TimeoutError:
+        outcome["error"] = "timeout"
+    except LookupFailedError:
+        pass  # the replies have the reason
+    outcome["duration_s"] = clock() - began
+    return outcome
+
+
+def _note(outcome: LookupOutcome, reply: Reply) -> None:
+    """Keep the aliases and the error of a reply."""
+    aliases = [each.data.to_text().rstrip(".") for each in reply.answer if each.type == CNAME]
+    outcome["aliases"] = aliases or outcome["aliases"]
+    code = dns.rcode.Rcode(reply.rcode)
+    outcome["error"] = "NODATA" if code == dns.rcode.NOERROR else dns.rcode.to_text(code)
+
+
+async def request(
+    network: StackNetwork,
+    address: tuple[str, int],
+    head: bytes,
+    server_name: str,
+    *,
+    insecure: bool,
+    timeout_s: float,
+) -> RequestOutcome:
+    """Send an HTTP request, over TLS if there is a ``server_name``, and read the status."""
+    context = None
+    if server_name:
+        # Like curl in a container, it trusts no authority of the cluster.
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if insecure:
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        async with asyncio.timeout(timeout_s):
+            reader, writer = await network.open_connection(
+                *address, ssl=context, server_hostname=server_name or None
+            )
+            with contextlib.closing(writer):
+                writer.write(head)
+                line = await reader.readline()
+    except TimeoutError:
+        return _failure("timeout", f"no HTTP response within {timeout_s:g} s")
+    except ssl.SSLCertVerificationError as error:
+        return _failure("tls-error", f"TLS error: certificate: {error.verify_message}")
+    except ssl.SSLError as error:
+        reason = (error.reason or "handshake failed").lower().replace("_", " ")
+        return _failure("tls-error", f"TLS error: {reason}")
+    except ConnectionRefusedError:
+        return _failure("refused", "response: Connection refused")
+    except OSError as error:
+        reason = os.strerror(error.errno) if error.errno else "the server closed the connection"
+        return _failure("tls-error" if context else "http-error", f"no HTTP response: {reason}")
+    except ValueError:  # the line is too long
+        line = b"?"
+    found = _STATUS_LINE.match(line)
+    if found is None:
+        reason = "the reply is not HTTP" if line else "the server closed the connection"
+        return _failure("http-error", f"no HTTP response: {reason}")
+    status = int(found[1])
+    text = f"response: HTTP {status}{found[2].decode().rstrip()}"
+    return {"result": "http-error" if status >= 500 else "ok", "text": text, "status": status}
+
+
+def _failure(result: str, text: str) -> RequestOutcome:
+    return {"result": result, "text": text, "status": 0}

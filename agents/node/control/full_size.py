@@ -1,0 +1,91 @@
+"""Sends full-size segments on a probe's connection, without data for the application.
+
+The segments lie before the receive window, so the peer discards and acknowledges them (RFC 9293
+section 3.10.7.4).  They take the connection's path, through its NAT and its policies.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.node.control.probes import FULL_SIZE_OFFSET
+from podwire.emulator.net.addr import format_ip, parse_ip
+from podwire.emulator.net.stack.sock.tcp import Endpoint
+from podwire.emulator.net.stack.trace import MAX_ADVANCE
+from podwire.emulator.net.wire.tcp_segment import SEQ_MASK
+
+if TYPE_CHECKING:
+    from podwire.agents.node.control.probes import Probe
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netns import NetNs
+    from podwire.emulator.net.stack.sock.tcp import TcpConnection
+    from podwire.emulator.net.stack.trace import TraceBuffer
+
+# The payload of a jumbo frame; only loopback devices carry more.
+MAX_PAYLOAD: Final = 8960
+HEADER_BYTES: Final = 40
+SENDS: Final = 4
+FIRST_POLL_S: Final = 0.001
+
+
+async def connect(ns: NetNs, probe: Probe, timeout_s: float) -> TcpConnection | None:
+    """Open a connection; None if that fails."""
+    try:
+        remote = Endpoint(parse_ip(probe.dst), probe.port)
+        connection = ns.sockets.tcp_connect(remote, iss=probe.number)
+    except OSError:
+        return None
+    changed = asyncio.Event()
+    connection.notify = changed.set
+    try:
+        await asyncio.wait_for(changed.wait(), timeout_s)
+    except TimeoutError:
+        pass
+    finally:
+        if not connection.connected:
+            connection.abort()
+    return connection if connection.connected else None
+
+
+def plan(connection: TcpConnection, opened_by: Probe) -> tuple[Probe, Probe]:
+    """Return the probes from the client and from the server."""
+    out = replace(opened_by, ident=FULL_SIZE_OFFSET)
+    number = (connection.rcv.next - 1) & SEQ_MASK
+    local = connection.local
+    return out, replace(out, src=out.dst, dst=format_ip(local.ip), port=local.port, number=number)
+
+
+async def send(
+    kernel: Kernel, probe: Probe, trace: TraceBuffer, mtu: int, timeout_s: float
+) -> tuple[int, bool]:
+    """Return the packet's size, and whether an acknowledgment or an ICMP error came back.
+
+    The size is 0 if there is nothing to test: the connection has ended, or its TCP finds the path
+    MTU without ICMP.  ``mtu`` limits the size unless it is 0.
+    """
+    connection = _find(kernel, probe.number)
+    if connection is None or connection.settings.mtu_probing:
+        return 0, True
+    size = min(connection.snd.mss, mtu - HEADER_BYTES if mtu else MAX_PAYLOAD)
+    clock = asyncio.get_running_loop().time
+    for _ in range(SENDS):
+        connection.send_duplicate(probe.number - probe.ident, size)
+        until, pause = clock() + timeout_s / SENDS, FIRST_POLL_S
+        while clock() < until:
+            await asyncio.sleep(min(pause, max(until - clock(), FIRST_POLL_S)))
+            pause *= 2
+            if any(each.event == "deliver" and each.direction != "request" for each in trace.steps):
+                return size + HEADER_BYTES, True
+            if not connection.connected:
+                return 0, True
+    return size + HEADER_BYTES, False
+
+
+def _find(kernel: Kernel, number: int) -> TcpConnection | None:
+    for name in kernel.netns_names():
+        for connection in kernel.netns(name).sockets.tcp_connections():
+            if connection.connected and (connection.snd.nxt - number) & SEQ_MASK <= MAX_ADVANCE:
+                return connection
+    return None

@@ -1,0 +1,246 @@
+"""The control methods of a node for probes and traces."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import asdict, replace
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from podwire.agents.node.control import probes
+from podwire.agents.node.control.probes import Probe
+from podwire.emulator.base.control_methods import NodeMethod
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.net.addr import parse_ip
+from podwire.emulator.net.aio.stack import StackNetwork
+from podwire.emulator.userland.dns.resolver import Resolver
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from podwire.agents.node.services import Services
+    from podwire.emulator.host.control.node_messages import (
+        LookupOutcome,
+        PlannedProbe,
+        ProbeOutcome,
+        RequestOutcome,
+        Step,
+    )
+    from podwire.emulator.host.role import RoleEnv
+    from podwire.emulator.host.sockets.control import Call, Handler
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.sock.ping import PingSocket
+    from podwire.emulator.net.stack.trace import TraceBuffer
+
+# Pings planned but not sent.
+MAX_PLANNED_PINGS: Final = 512
+# Traces and held connections of all callers together.
+MAX_LEASES: Final = 1024
+# How long a trace or a connection outlives its probe's timeout, if the caller has gone.
+LEASE_S: Final = 60.0
+# The head start of the first of several probes, which resolves the MAC addresses on the path.
+HEAD_START_S: Final = 0.25
+
+_Key = tuple[str, int, int, bytes]
+
+
+class Tracer:
+    """Probes and traces of one kernel; several callers can use it at the same time."""
+
+    def __init__(self, kernel: Kernel, env: RoleEnv, services: Services) -> None:
+        self._kernel, self._env, self._services = kernel, env, services
+        self._pings: dict[tuple[str, int], PingSocket] = {}
+        self._traces: dict[_Key, TraceBuffer] = {}
+        self._leases: dict[_Key, tuple[asyncio.TimerHandle, Callable[[], None]]] = {}
+
+    def handlers(self) -> dict[str, Handler]:
+        """Return the handlers by method, for the control server."""
+        return {
+            NodeMethod.PROBE_PLAN: self.probe_plan,
+            NodeMethod.TRACE_ARM: self.trace_arm,
+            NodeMethod.PROBE: self.probe,
+            NodeMethod.TRACE_COLLECT: self.trace_collect,
+            NodeMethod.TRACE_ARM_ALL: self.trace_arm_all,
+            NodeMethod.PROBE_ALL: self.probe_all,
+            NodeMethod.TRACE_COLLECT_ALL: self.trace_collect_all,
+            NodeMethod.PROBE_LOOKUP: self.probe_lookup,
+            NodeMethod.PROBE_REQUEST: self.probe_request,
+            NodeMethod.PROBE_HOLD: self.probe_hold,
+            NodeMethod.PROBE_FULL_SIZE: self.probe_full_size,
+            NodeMethod.PROBE_RELEASE: self.probe_release,
+        }
+
+    # Traces
+
+    async def trace_arm(self, call: Call) -> None:
+        """Serve ``NodeClient.trace_arm``."""
+        self._arm(_parse(call.param("probe", dict)), 0.0)
+
+    async def trace_arm_all(self, call: Call) -> None:
+        """Serve ``NodeClient.trace_arm_all``."""
+        for each in call.param("probes", list):
+            self._arm(_parse(each), call.param("timeout_s", float))
+
+    async def trace_collect(self, call: Call) -> list[Step]:
+        """Serve ``NodeClient.trace_collect``."""
+        return self._collect(next(reversed(self._traces))) if self._traces else []
+
+    async def trace_collect_all(self, call: Call) -> list[list[Step]]:
+        """Serve ``NodeClient.trace_collect_all``."""
+        return [self._collect(_key(_parse(each))) for each in call.param("probes", list)]
+
+    def _arm(self, probe: Probe, timeout_s: float) -> None:
+        key = _key(probe)
+        self._lease(key, timeout_s, lambda: self._traces.pop(key).disarm())
+        self._traces[key] = self._kernel.trace_arm(probe.filter())
+
+    def _collect(self, key: _Key) -> list[Step]:
+        trace = self._traces.get(key)
+        self._release(key)
+        return [] if trace is None else [cast("Step", step._asdict()) for step in trace.take()]
+
+    def _lease(self, key: _Key, timeout_s: float, end: Callable[[], None]) -> None:
+        self._release(key)
+        if len(self._leases) >= MAX_LEASES:
+            raise PodwireError(f"{self._kernel.hostname} has too many running traces; try again")
+        timer = asyncio.get_running_loop().call_later(timeout_s + LEASE_S, self._release, key)
+        self._leases[key] = timer, end
+
+    def _release(self, key: _Key) -> None:
+        if lease := self._leases.pop(key, None):
+            timer, end = lease
+            timer.cancel()
+            end()
+
+    # Single packets
+
+    async def probe_plan(self, call: Call) -> PlannedProbe:
+        """Serve ``NodeClient.probe_plan``."""
+        src = call.param("src", str)
+        request = {
+            "src": src,
+            "dst": call.param("dst", str),
+            "port": call.param("port", int),
+            "udp": call.param("udp", bool, False),
+            "question": call.param("question", str, ""),
+        }
+        parse_ip(request["dst"])
+        ns = probes.namespace_of(self._kernel, parse_ip(src))
+        sock = None
+        if not request["port"]:
+            if len(self._pings) >= MAX_PLANNED_PINGS:
+                self._pings.pop(next(iter(self._pings))).close()
+            sock = ns.sockets.ping_open()
+            self._pings[src, sock.ident] = sock
+        return _planned(probes.plan(request, self._env.rng, sock))
+
+    async def probe(self, call: Call) -> ProbeOutcome:
+        """Serve ``NodeClient.probe``."""
+        probe = _parse(call.param("probe", dict))
+        return await self._send(probe, float(call.param("timeout_s", float, 1.0)))
+
+    async def probe_all(self, call: Call) -> list[ProbeOutcome]:
+        """Serve ``NodeClient.probe_all``."""
+        first, *others = (_parse(each) for each in call.param("probes", list))
+        timeout_s = call.param("timeout_s", float)
+        sending = asyncio.create_task(self._send(first, timeout_s), name="probe.first")
+        try:
+            await asyncio.wait({sending}, timeout=HEAD_START_S)
+            return await asyncio.gather(sending, *(self._send(each, timeout_s) for each in others))
+        finally:
+            sending.cancel()
+
+    async def _send(self, probe: Probe, timeout_s: float) -> ProbeOutcome:
+        ns = probes.namespace_of(self._kernel, parse_ip(probe.src))
+        began = self._env.clock.monotonic()
+        if probe.kind == "tcp":
+            result = await probes.send_tcp(ns, probe, timeout_s)
+        elif probe.kind == "udp":
+            result = await probes.send_udp(ns, probe, timeout_s)
+        else:
+            sock = self._pings.pop((probe.src, probe.ident), None)
+            if sock is None:
+                raise UsageError(
+                    "unknown probe: it was not registered on this node, or newer probes have "
+                    "replaced it"
+                )
+            try:
+                result = await probes.send_ping(sock, probe, timeout_s)
+            finally:
+                sock.close()
+        outcome: ProbeOutcome = {"ok": result.ok, "text": result.text, "answered": result.answered}
+        if result.answered:
+            outcome["round_trip_s"] = self._env.clock.monotonic() - began
+        return outcome
+
+    # As the client's programs; few nodes need this code.
+
+    async def probe_lookup(self, call: Call) -> LookupOutcome | None:
+        """Serve ``NodeClient.probe_lookup``."""
+        from podwire.agents.node.control.client_probes import look_up
+
+        kubelet = self._services.kubelet
+        worker = kubelet and kubelet.find(call.param("namespace", str), call.param("pod", str))
+        for container in worker.containers.values() if worker else ():
+            resolver = container.network.resolver
+            if isinstance(resolver, Resolver):
+                name = call.param("name", str)
+                if not call.param("hosts_only", bool) or resolver.from_hosts(name):
+                    return await look_up(resolver, name, call.param("timeout_s", float))
+        return None
+
+    async def probe_request(self, call: Call) -> RequestOutcome:
+        """Serve ``NodeClient.probe_request``."""
+        from podwire.agents.node.control.client_probes import request
+
+        ns = probes.namespace_of(self._kernel, parse_ip(call.param("src", str)))
+        return await request(
+            StackNetwork(ns),
+            (call.param("dst", str), call.param("port", int)),
+            call.param("head", bytes),
+            call.param("server_name", str),
+            insecure=call.param("insecure", bool),
+            timeout_s=call.param("timeout_s", float),
+        )
+
+    async def probe_hold(self, call: Call) -> list[PlannedProbe]:
+        """Serve ``NodeClient.probe_hold``."""
+        from podwire.agents.node.control import full_size
+
+        probe, timeout_s = _parse(call.param("probe", dict)), call.param("timeout_s", float)
+        ns = probes.namespace_of(self._kernel, parse_ip(probe.src))
+        connection = await full_size.connect(ns, probe, timeout_s)
+        if connection is None:
+            return []
+        self._lease(_key(replace(probe, kind="held")), timeout_s, connection.abort)
+        return [_planned(each) for each in full_size.plan(connection, probe)]
+
+    async def probe_full_size(self, call: Call) -> ProbeOutcome | None:
+        """Serve ``NodeClient.probe_full_size``."""
+        from podwire.agents.node.control import full_size
+
+        probe, timeout_s = _parse(call.param("probe", dict)), call.param("timeout_s", float)
+        trace = self._traces.get(_key(probe))
+        if trace is None:
+            raise UsageError("unknown probe: its trace is not armed on this node")
+        size, ok = await full_size.send(
+            self._kernel, probe, trace, call.param("mtu", int), timeout_s
+        )
+        what = f"a packet of {size} bytes from {probe.src} to {probe.dst}"
+        text = f"{what} is answered" if ok else f"small packets pass, but {what} is lost"
+        return {"ok": ok, "text": text, "answered": ok} if size else None
+
+    async def probe_release(self, call: Call) -> None:
+        """Serve ``NodeClient.probe_release``."""
+        self._release(_key(replace(_parse(call.param("probe", dict)), kind="held")))
+
+
+def _key(probe: Probe) -> _Key:
+    return probe.kind, probe.number, probe.ident, probe.token
+
+
+def _planned(probe: Probe) -> PlannedProbe:
+    return cast("PlannedProbe", {**asdict(probe), "description": probe.description})
+
+
+def _parse(value: Any) -> Probe:
+    return Probe.parse({key: each for key, each in value.items() if key != "description"})

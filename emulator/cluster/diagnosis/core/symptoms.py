@@ -1,0 +1,64 @@
+"""Describes a failed or degraded attempt whose cause no layer knows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.client.trace_text import last_seen
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.path import duration
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Exchange
+
+SLOW_ROUND_TRIP_S: Final = 1.0
+_LOOK_CLOSER: Final = "Run 'podwire diagnose', and 'podwire trace -v' for every step."
+
+
+def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
+    """Return what is known of a failure, of loss or of latency; None for a healthy attempt."""
+    failed = next((each for each in attempt.exchanges if each.failed), None)
+    slowest = max((each.round_trip_s or 0.0 for each in attempt.exchanges), default=0.0)
+    lookup = attempt.lookup
+    if failed is not None and failed.purpose == "request":
+        return _finding(attempt, *_of_request(attempt, failed))
+    if lookup is not None and lookup.error:
+        symptom = f"the lookup of {lookup.name} fails ({lookup.error})"
+    elif failed is not None:
+        symptom = last_seen(failed.steps, pods) or failed.text
+    elif attempt.losses:
+        seen = last_seen(attempt.losses[0].steps, pods)
+        symptom = f"{attempt.lost} of {attempt.sent} probes are lost; {seen}"
+    elif slowest >= SLOW_ROUND_TRIP_S:
+        symptom = f"the round trip takes {duration(slowest)}"
+    else:
+        return None
+    return _finding(attempt, f"The cause is unknown; {symptom}.", _LOOK_CLOSER)
+
+
+def _of_request(attempt: Attempt, failed: Exchange) -> tuple[str, str]:
+    host, port = attempt.destination.host, failed.port
+    if failed.result == "tls-error" and "certificate" in failed.text:
+        reason = failed.text.rpartition(": ")[2]
+        return (
+            f"{attempt.client.label} does not trust the certificate of {host}:{port}: {reason}.",
+            "Give the client the certificate's authority, or skip the check with --insecure.",
+        )
+    if failed.result == "tls-error" and "wrong version number" in failed.text:
+        return (
+            f"Port {port} of {host} does not speak TLS; it replies in plain text, as HTTP does.",
+            f"Use http://{host}:{port}, or the server's TLS port.",
+        )
+    what = f"HTTP {failed.http_status}" if failed.http_status else failed.text
+    return (
+        f"The network reaches {host}:{port}, but the server fails the request ({what}).",
+        "Read the server's log with 'kubectl logs'.",
+    )
+
+
+def _finding(attempt: Attempt, cause: str, remedy: str) -> Finding:
+    target = attempt.destination
+    subject = Subject(target.kind or "Address", target.name or target.host, target.namespace)
+    return Finding("symptom", Depth.UNKNOWN, cause, remedy, subject)

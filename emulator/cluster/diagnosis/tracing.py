@@ -1,0 +1,166 @@
+"""``podwire trace``: probes a target as a client would, and explains the result."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, cast
+
+from podwire.agents import networks
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client import trace_causes
+from podwire.emulator.cluster.diagnosis.core import symptoms
+from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
+from podwire.emulator.cluster.diagnosis.core.causes import explain
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
+from podwire.emulator.cluster.diagnosis.gather import gather
+from podwire.emulator.cluster.diagnosis.probing import Options, Prober
+from podwire.emulator.cluster.diagnosis.sender import Sender
+from podwire.emulator.cluster.diagnosis.targets import Targets
+from podwire.emulator.cluster.diagnosis.traced import Traced
+from podwire.emulator.cluster.faults.targets import laptop_hint
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.client.errors import ApiUnreachableError
+from podwire.emulator.net.faults import SLOW, Incident, LinkFault, ProcessFault
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Container, Sequence
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.diagnosis.core.exchanges import Probed
+    from podwire.emulator.cluster.diagnosis.targets import Target
+    from podwire.emulator.cluster.faults.injector import Injector
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+
+
+async def trace(
+    api: RestClient,
+    status: ClusterStatus,
+    injector: Injector,
+    source: str,
+    target: str,
+    *,
+    namespace: str = "default",
+    udp: bool = False,
+    timeout_s: float | None = None,
+    insecure: bool = False,
+    transport: Connector = UNIX_SOCKETS,
+) -> Traced:
+    """Probe ``target`` from a machine or a pod.
+
+    Raises UsageError for a name that matches nothing, PodwireError if the source is silent.
+    """
+    # An API server that hangs would delay the trace by a minute.
+    fault = status["controlplane"].get("fault")
+    targets = Targets(cast("RestClient", _NoApi()) if fault else api, status, namespace)
+    try:
+        client, wanted = await targets.client(source), await targets.target(target, udp=udp)
+    except ApiUnreachableError:
+        if fault:
+            why = ProcessFault(fault, "controlplane").with_remedy()
+            raise PodwireError(f"only nodes and addresses can be traced: {why}") from None
+        raise
+    attempt, notes, inspected = Attempt(client, wanted.destination), [], status
+    probes: Sequence[Probed] = ()
+    if client.ip:
+        async with Sender(status, transport, client) as sender:
+            prober = Prober(sender, targets, _options(injector, timeout_s, insecure))
+            attempt, probes, notes = await prober.attempt(wanted), prober.probes, prober.notes
+        if Traced(attempt, probes, {}, None).delivered:
+            inspected = _with_only(status, {*sender.nodes, *sender.silent})
+    evidence = await gather(api, inspected, transport)
+    pods = {
+        owner.namespace["name"]: pod["metadata"]["name"]
+        for address, pod in evidence.pods_by_address.items()
+        if (owner := evidence.owners.get(address)) and owner.namespace["name"] != "root"
+    }
+    finding = (
+        _without_address(attempt, evidence)
+        or explain(attempt, evidence)
+        or trace_causes.explain(attempt, evidence, pods, injector.faults())
+        or symptoms.describe(attempt, pods)
+    )
+    if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):
+        await _check_that_it_exists(targets, wanted, attempt, finding)
+    notes += [each async for each in _unseen_faults(injector, attempt)]
+    hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
+    return Traced(attempt, probes, pods, finding, hidden, notes)
+
+
+class _NoApi:
+    """In place of an API server that is at fault."""
+
+    async def get(self, *args: Any, **options: Any) -> Any:
+        raise ApiUnreachableError("the control plane has an injected fault", sent=False)
+
+    list = get
+
+
+def _options(injector: Injector, timeout_s: float | None, insecure: bool) -> Options:
+    links = [each.impairment for each in injector.faults() if isinstance(each, LinkFault)]
+    has_delay = any(each.delay_s or each.rate for each in links)
+    has_loss = any(0 < each.loss < 100 or each.corrupt for each in links)
+    return Options(timeout_s, insecure, has_delay, has_loss)
+
+
+def _with_only(status: ClusterStatus, machines: Container[str]) -> ClusterStatus:
+    return {
+        **status,
+        "nodes": [each for each in status["nodes"] if each["name"] in machines],
+        "clients": [each for each in status.get("clients", ()) if each["name"] in machines],
+    }
+
+
+def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain why the client, or the pod that is the target, has no address."""
+    client, target = attempt.client, attempt.destination
+    if not client.ip:
+        subject = Subject("Pod", client.pod, client.namespace)
+    elif target.kind == "Pod" and not attempt.exchanges:
+        subject = Subject("Pod", target.name, target.namespace)
+    else:
+        return None
+    pod = evidence.get(*subject)
+    return (pod and why_not_ready(pod, evidence)) or Finding(
+        "no-address",
+        Depth.WORKLOAD,
+        f"Pod {subject.name} has no address yet.",
+        f"See 'kubectl describe pod {subject.name} -n {subject.namespace}'.",
+        subject,
+    )
+
+
+async def _check_that_it_exists(
+    targets: Targets, wanted: Target, attempt: Attempt, finding: Finding | None
+) -> None:
+    """Raise UsageError if a name that does not resolve matches no object either."""
+    name, namespace = wanted.destination.host, attempt.client.namespace
+    if wanted.destination.kind or await targets.namespaces_with(name.partition(".")[0]):
+        return
+    if attempt.lookup and attempt.lookup.error not in ("NXDOMAIN", "NODATA", "SERVFAIL", "REFUSED"):
+        return  # no server has said that it does not exist
+    is_known = finding is not None and finding.depth != Depth.UNKNOWN
+    raise UsageError(
+        f"TO: {name!r} is not an address, a node, or a pod or Service in namespace {namespace!r}"
+        f"{laptop_hint(name)}"
+        + (f"\nCause:  {finding.cause}\nRemedy: {finding.remedy}" if finding and is_known else "")
+    )
+
+
+async def _unseen_faults(injector: Injector, attempt: Attempt) -> AsyncIterator[str]:
+    """Describe the injected faults that leave no step in a trace."""
+    connects = [each for each in attempt.exchanges if each.purpose == "connect"]
+    nodes = (step["node"] for each in connects for step in each.steps)
+    ends = {attempt.client.ip, *(ip for each in connects for ip in (each.address, each.endpoint))}
+    for link in (await injector.state()).on_path(nodes, ends):
+        if link.impairment.loss < 100:
+            yield f"{link} (podwire heal)"
+    for fault in injector.faults():
+        if isinstance(fault, ProcessFault):
+            if fault.program:
+                yield f"{fault} (podwire heal)"
+            elif fault.kind == SLOW or fault.machine in ("controlplane", "etcd"):
+                yield fault.with_remedy()
+        elif isinstance(fault, Incident):
+            yield f"{fault} (podwire heal)"
