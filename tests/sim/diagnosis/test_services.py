@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
 import podwire
 from podwire import Cluster
-from tests.support.cluster.diagnosis import pod, service, set_scene
+from tests.support.cluster.diagnosis import pod, service, set_scene, sh
 
 if TYPE_CHECKING:
     from podwire import Finding, Trace
@@ -17,7 +18,12 @@ if TYPE_CHECKING:
 # Virtual time in which pods start or fail, and kube-proxy writes its rules.
 SETTLE_S = 6
 NODE_PORT = {"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
+BALANCER_IP = "172.17.7.200"
 SERVER = ["python", "-m", "http.server"]
+
+
+def balancer(ip: str) -> dict[str, Any]:
+    return {"type": "LoadBalancer", "loadBalancerIP": ip}
 
 
 def backend(image: str = "nginx", spec: Any = None, **container: Any) -> list[dict[str, Any]]:
@@ -123,11 +129,33 @@ CASES = {
         source="node-0",
     ),
     "row-14": Case(manual("10.2.7.99"), ("10.2.7.99", "belongs to no pod")),
+    "row-15": misuse(
+        [service("s", "web", clusterIP="None", ports=[{"port": 8080, "targetPort": 80}])],
+        "s:8080",
+        "headless",
+        "w1 listens on 80",
+        remedy="s:80",
+    ),
+    "row-16": misuse(
+        [service("s", selector=None, type="ExternalName", externalName="db.example.test")],
+        "s:80",
+        "alias of db.example.test",
+    ),
+    "row-17": Case(
+        [pod("m2", "node-2", "redis", "web")],
+        ("1 of 2 endpoints", "m2 listens on 6379"),
+        "Narrow the selector",
+        "web:80",
+    ),
     "row-18": misuse(
         backend(ports=[{"containerPort": 80, "hostPort": 8080}]),
         "node-1:8080",
         "Host port 8080 is open only on node-2",
     ),
+    "row-19": Case(
+        [ingress(port=81)], ("port 81 of Service web", "only 80"), "port to 80", "ingress/shop"
+    ),
+    "row-20": misuse([], "https://web:80", "Port 80", "plain", remedy="http://web:80"),
     "row-21": misuse([], "10.2.7.99:80", "No pod has the address 10.2.7.99", remedy="Service"),
     "selector-key": Case([service("s", selector={"ap": "web"})], ("ap=web", "w1 has app=web")),
     "selector-extra-label": Case(
@@ -172,6 +200,7 @@ CASES = {
         ("targetPort 'http'", "www (80)"),
     ),
     "manual-port-name": Case(manual("10.2.7.2", name="http"), ("manually", "'http'")),
+    "headless-empty": Case([service("s", "wbe", clusterIP="None")], ("app=wbe",)),
     "internal-policy": misuse(
         [service("s", "web", internalTrafficPolicy="Local")],
         "s:80",
@@ -179,6 +208,24 @@ CASES = {
         "node-0 has none",
     ),
     "pod-port": misuse([], "w1:81", "port 81 of pod w1", "listens on 80"),
+    "ingress-service": Case([ingress("wbe")], ("wbe", "a Service web"), target="ingress/shop"),
+    "ingress-class": Case(
+        [ingress(ingressClassName="ngnix")],
+        ("class ngnix does not exist",),
+        "nginx",
+        "ingress/shop",
+    ),
+    "ingress-endpoints": Case(
+        [ingress("s"), service("s", "wbe")], ("app=wbe",), target="ingress/shop"
+    ),
+    "source-ranges": misuse(
+        [service("s", "web", loadBalancerSourceRanges=["192.0.2.0/24"], **balancer(BALANCER_IP))],
+        f"{BALANCER_IP}:80",
+        "allow only 192.0.2.0/24",
+    ),
+    "pending-load-balancer": Case(
+        [service("s", "web", **balancer("172.17.4.9"))], ("is pending",), target="172.17.4.9:80"
+    ),
 }
 
 
@@ -234,3 +281,99 @@ def test_cause_in_the_objects(outcomes: dict[str, Outcome | Exception], name: st
     assert case.remedy in outcome.trace.remedy
     if case.is_diagnosed:
         assert [each.cause for each in outcome.findings] == [outcome.trace.cause]
+
+
+async def add_service(cluster: Cluster) -> None:
+    await cluster.apply(service("s", "web"))
+    await asyncio.sleep(SETTLE_S)
+
+
+async def assert_recovers(cluster: Cluster, target: str) -> None:
+    await asyncio.sleep(40)
+    trace = await cluster.trace("client", target)
+    assert (trace.delivered, trace.cause) == (True, "")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+@pytest.mark.parametrize("row", ["row-22", "row-23"])
+async def test_kube_proxy_is_down(podwire_cluster: Cluster, row: str) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    old = (await cluster.get("pod/w1"))["status"]["podIP"]
+    async with cluster.crash("node-0/kube-proxy"):
+        if row == "row-22":
+            await add_service(cluster)
+            target, facts = "s:80", ["no rule for Service s"]
+        else:
+            await cluster.apply(pod("w2", "node-1", "nginx", "web"))
+            await cluster.delete("pod/w1")
+            await cluster.wait("pod/w1", "delete")
+            target, facts = "web:80", ["still sends", old, "gone"]
+        assert_cause(await cluster.trace("client", target), "kube-proxy", "node-0", *facts)
+    await assert_recovers(cluster, target)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+@pytest.mark.parametrize(
+    ("fault", "fact"),
+    [
+        pytest.param("iptables -t nat -F", "table nat lacks kube-proxy's rules", id="row-24"),
+        pytest.param("iptables -t nat -I PREROUTING -p tcp -j ACCEPT", "bypasses", id="bypass"),
+    ],
+)
+async def test_rules_do_not_apply(podwire_cluster: Cluster, fault: str, fact: str) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await asyncio.sleep(SETTLE_S)
+    await sh(cluster, "node-0", fault)
+    trace = await cluster.trace("client", "web:80")
+    assert_cause(trace, "node-0", fact)
+    await sh(
+        cluster, "node-0", trace.remedy.partition(": ")[2].replace("podwire exec node-0 -- ", "")
+    )
+    await assert_recovers(cluster, "web:80")
+
+
+@pytest.mark.podwire(Path(__file__).with_name("emulated-control.yaml"), time="virtual", nodes=2)
+@pytest.mark.parametrize("port", [pytest.param(6443, id="row-25")])
+async def test_api_server_is_blocked(podwire_cluster: Cluster, port: int) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    rules = (f"OUTPUT -p tcp --dport {port} -j DROP", f"INPUT -p tcp --sport {port} -j DROP")
+    await sh(cluster, "node-0", "; ".join(f"iptables -I {rule}" for rule in rules))
+    await add_service(cluster)
+    trace = await cluster.trace("client", "s:80")
+    assert_cause(trace, "node-0", "firewall", str(port), "no rule for Service s")
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_only_a_404_of_the_controller_has_a_cause(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    await cluster.apply(ingress(path="/api"))
+    await asyncio.sleep(SETTLE_S)
+    assert await cluster.diagnose() == []
+    assert (await cluster.trace("client", "http://shop.test/api/x")).cause == ""
+    assert (
+        "no rule for the path /apix"
+        in (await cluster.trace("client", "http://shop.test/apix")).cause
+    )
+    (address,) = (await cluster.get("ingress/shop"))["status"]["loadBalancer"]["ingress"]
+    assert (
+        "rules for shop.test" in (await cluster.trace("client", f"http://{address['ip']}/")).cause
+    )
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_pods_that_start_or_finish_are_no_findings(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    done = pod("done", "node-0", "busybox", command=["true"])
+    half = pod("half", "node-0", "busybox", command=["true"])
+    half["spec"]["containers"].append({"name": "other", "image": "nginx"})
+    for each in (done, half):
+        each["spec"]["restartPolicy"] = "Never"
+    slow = pod("slow", "node-1", "nginx", startupProbe={"tcpSocket": {"port": 81}})
+    await cluster.apply([done, half, slow, deployment(2), service("s")])
+    for _ in range(4):
+        assert await cluster.diagnose() == []
+        await asyncio.sleep(1)

@@ -27,6 +27,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
 )
 from podwire.emulator.cluster.diagnosis.core.services.pods import TRANSIENT, why_not_ready
 from podwire.emulator.cluster.diagnosis.core.services.traffic import pending_load_balancer
+from podwire.emulator.kube.apimachinery.objects import dig, items
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
 
 # The checks of the DNS layer cover this Service and its pods.
 _CLUSTER_DNS: Final = Subject("Service", "kube-dns", "kube-system")
+_REFUSALS_AT_START: Final = 3
 _NOT_REPORTED: Final = TRANSIENT | {"endpoints-stale"}
 
 
@@ -55,8 +57,9 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
         else:
             yield from _of_service(service, evidence)
     for pod in evidence.all("Pod"):
-        if subject("Pod", pod) not in dns_pods and not _is_warming_up(pod):
-            yield why_not_ready(pod, evidence)
+        problem = None if subject("Pod", pod) in dns_pods else why_not_ready(pod, evidence)
+        if problem and not (problem.kind == "pod-probe" and _is_warming_up(pod, evidence)):
+            yield problem
     for ingress in evidence.all("Ingress"):
         yield class_problem(ingress, evidence)
         for route in routes_of(ingress):
@@ -64,12 +67,24 @@ def _problems(evidence: Evidence) -> Iterator[Finding | None]:
             yield backend if isinstance(backend, Finding) else None
 
 
-def _is_warming_up(pod: Object) -> bool:
-    """Whether a pod's startup probe fails, which it may until its threshold is reached."""
-    statuses = pod.get("status", {}).get("containerStatuses") or ()
-    return any(
-        "running" in each["state"] and not each.get("started", True) and not each["restartCount"]
-        for each in statuses
+def _is_warming_up(pod: Object, evidence: Evidence) -> bool:
+    """Whether a pod's probes may fail only because its server has not started yet."""
+    statuses = items(pod, "status", "containerStatuses")
+    if not statuses or any(
+        "running" not in each["state"] or each["restartCount"] for each in statuses
+    ):
+        return False
+    if not all(each.get("started", True) for each in statuses):
+        return True
+    failures = [
+        each
+        for each in evidence.all("Event")
+        if each.get("reason") == "Unhealthy"
+        and dig(each, "involvedObject", "uid") == pod["metadata"]["uid"]
+    ]
+    return bool(failures) and all(
+        "refused" in each.get("message", "") and each.get("count", 1) < _REFUSALS_AT_START
+        for each in failures
     )
 
 

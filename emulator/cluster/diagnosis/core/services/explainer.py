@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.services import addresses, listeners, traffic
 from podwire.emulator.cluster.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.emulator.cluster.diagnosis.core.services.ingresses import (
     is_controller,
+    why_no_address,
     why_request_failed,
 )
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
@@ -20,16 +20,24 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     ports_of,
     protocol_of,
 )
+from podwire.emulator.cluster.diagnosis.core.services.proxies import former_endpoint, not_translated
 
 if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.attempt import Attempt, Exchange, Lookup
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
     from podwire.emulator.cluster.diagnosis.core.services.addresses import Frontend
 
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the cause of the first failure that this layer explains, or None."""
-    failed = [each for each in attempt.exchanges if each.failed and each.purpose != "lookup"]
+    target = attempt.destination
+    exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
+    if not exchanges and target.kind == "Ingress":
+        ingress = evidence.get("Ingress", target.name, target.namespace)
+        return why_no_address(ingress, evidence) if ingress else None
+    # An Ingress controller responds with 404 if no rule matches.
+    failed = [each for each in exchanges if each.failed or each.http_status == 404]
     if attempt.lookup and attempt.lookup.error and not failed:
         return _no_address(attempt, attempt.lookup, evidence)
     return next(filter(None, (_of_exchange(attempt, each, evidence) for each in failed)), None)
@@ -59,9 +67,7 @@ def _no_address(attempt: Attempt, lookup: Lookup, evidence: Evidence) -> Finding
 
 
 def _of_exchange(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Finding | None:
-    if exchange.result == "tls-error":
-        return _plain_http(attempt, exchange)
-    if exchange.result == "http-error":
+    if exchange.purpose == "request":
         return _of_response(attempt, exchange, evidence)
     if exchange.purpose != "connect" or exchange.result == "not-sent":
         return None
@@ -111,10 +117,11 @@ def _of_frontend(
     if not node:
         return None
     if receiver != (exchange.address, exchange.port):
-        return None
+        return former_endpoint(service, exchange, node, evidence)
     return (
         traffic.source_not_allowed(frontend, attempt.client, exchange.address)
         or traffic.no_local_endpoint(frontend, attempt.client, node, evidence)
+        or not_translated(service, exchange, node, evidence)
     )
 
 
@@ -163,12 +170,3 @@ def _of_response(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Fi
     if target.kind == "Ingress" or any(map(is_controller, receivers)):
         return why_request_failed(target.host, target.path, exchange.http_status, evidence)
     return None
-
-
-def _plain_http(attempt: Attempt, exchange: Exchange) -> Finding | None:
-    if "wrong version number" not in exchange.text.lower().replace("_", " "):
-        return None
-    target = attempt.destination
-    cause = f"Port {target.port} of {target.host} does not speak TLS: it responds in plain text"
-    remedy = f"Use http://{target.host}:{target.port}{target.path}"
-    return Finding("plain-http", Depth.SERVICE, cause, remedy, Subject("Address", target.host))

@@ -17,9 +17,11 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     label,
     listed,
     ports_of,
+    selects,
     similar,
     subject,
 )
+from podwire.emulator.cluster.diagnosis.core.services.traffic import pending_load_balancer
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 
 if TYPE_CHECKING:
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
 
+_CONTROLLER: Final = "k8s.io/ingress-nginx"
 _CONTROLLER_COMMAND: Final = "/nginx-ingress-controller"
 _CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 _DEFAULT_CLASS: Final = "ingressclass.kubernetes.io/is-default-class"
@@ -84,7 +87,8 @@ def _about(kind: str, ingress: Object, cause: str, remedy: str) -> Finding:
 
 def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
     """Explain why no controller serves an Ingress; None if one may."""
-    if items(ingress, "status", "loadBalancer", "ingress"):
+    is_published = bool(items(ingress, "status", "loadBalancer", "ingress"))
+    if is_published and "ingressClassName" not in ingress["spec"]:
         return None
     classes = evidence.all("IngressClass")
     flags = [word for pod in evidence.all("Pod") if is_controller(pod) for word in _arguments(pod)]
@@ -109,6 +113,32 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
     choice = similar(wanted or "", known) or next(iter(known), "")
     remedy = f"Set ingressClassName to {choice}" if choice else "Install a controller, and name it"
     return _about("ingress-class", ingress, cause, remedy)
+
+
+def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
+    """Explain why no controller has published an address for an Ingress."""
+    if items(ingress, "status", "loadBalancer", "ingress"):
+        return None
+    if found := class_problem(ingress, evidence):
+        return found
+    cause = f"Ingress {label(ingress)} has no address"
+    named = evidence.get("IngressClass", ingress["spec"].get("ingressClassName", ""))
+    if named and (controller := dig(named, "spec", "controller")) != _CONTROLLER:
+        cause += f": the controller {controller} of its class {name_of(named)} has published none"
+        return _about("ingress-class", ingress, cause, "Install it, or use another class")
+    for service in _controller_services(evidence):
+        if found := why_no_endpoints(service, evidence) or pending_load_balancer(service, evidence):
+            return replace(found, effects=(*found.effects, cause))
+    return None
+
+
+def _controller_services(evidence: Evidence) -> Iterator[Object]:
+    for workload in (*evidence.all("Deployment"), *evidence.all("DaemonSet")):
+        template = workload["spec"]["template"]
+        for each in evidence.all("Service") if is_controller(template) else ():
+            is_selected = selects(each["spec"].get("selector") or {}, template.get("metadata"))
+            if is_selected and namespace_of(each) == namespace_of(workload):
+                yield each
 
 
 def backend_of(route: Route, evidence: Evidence) -> tuple[Object, Object] | Finding | None:

@@ -115,7 +115,8 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
         what = f"its {'init ' if is_init else ''}container {spec['name']}"
         logs = f"{kubectl('logs', pod)} -c {spec['name']}"
         problem = (
-            _not_created(pod, spec, status, what)
+            _exited(pod, spec, status, what)
+            or _not_created(pod, spec, status, what)
             or _probe_failure(pod, spec, status, evidence)
             or _crash(status, what, logs, is_init=is_init)
         )
@@ -124,6 +125,15 @@ def _container_problem(pod: Object, evidence: Evidence) -> _Problem | None:
         if is_init and dig(status, "state", "running") is not None:
             return "pod-starting", f"is waiting for {what} to finish", f"Read its log: {logs}"
     return None
+
+
+def _exited(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
+    ended = dig(status, "state", "terminated")
+    policy = spec.get("restartPolicy") or pod["spec"].get("restartPolicy", "Always")
+    if not ended or policy == "Always" or (policy == "OnFailure" and ended["exitCode"]):
+        return None
+    text = f"is not ready: {what} has ended with exit code {ended['exitCode']}"
+    return "pod-finished", text, "Recreate the pod with restartPolicy Always"
 
 
 def _not_created(pod: Object, spec: Object, status: Object, what: str) -> _Problem | None:
