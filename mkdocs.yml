@@ -69,6 +69,7 @@ nav:
       - compare.md
       - faults.md
       - incidents.md
+      - lessons.md
       - system-pods.md
       - dns.md
       - access.md

@@ -85,6 +85,7 @@ SUBCOMMANDS: Final = {
     "images": "list, load, pull and remove the images that pods can run",
     "logs": "print the logs of a cluster's components",
     "demo": "run a short demonstration on a temporary cluster",
+    "learn": "repair a broken cluster in a guided lesson",
     "kind": "manage clusters with kind's command line and configuration files",
     "compare": "run one failure scenario on several pod networks and compare the results",
     **networks.VERBS,

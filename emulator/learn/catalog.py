@@ -1,0 +1,26 @@
+"""The built-in lessons, and the lookup of a lesson by name or path."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from podwire.emulator.base.errors import UsageError
+from podwire.emulator.base.files.textfile import read_text_file
+
+# In the recommended order.
+NAMES: Final = ("overlay", "services", "dns", "policies", "bgp", "gossip", "mtu", "conntrack")
+DIRECTORY: Final = Path(__file__).parent / "lessons"
+
+
+def read_source(name: str) -> str:
+    """The text of a built-in lesson, or else of the file ``name``; raises UsageError."""
+    if name.lower() in NAMES:
+        return read_text_file(str(DIRECTORY / f"{name.lower()}.yaml"))
+    if not (os.path.lexists(name) or "/" in name or "." in name):
+        raise UsageError(
+            f"{name!r} is not a lesson ({', '.join(NAMES)}), an action or a file; see "
+            "'podwire learn --help'"
+        )
+    return read_text_file(name)

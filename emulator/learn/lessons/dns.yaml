@@ -1,0 +1,90 @@
+title: Addresses work, names do not
+story: |
+  Someone started to adapt the cluster to the company's naming rules and went on
+  vacation. Since then, client reaches the Service web by its address, but not by name.
+concept: |
+  The kubelet writes each pod's /etc/resolv.conf: the address of the Service kube-dns,
+  and search domains that expand "web" to web.default.svc.cluster.local. Behind that
+  Service, CoreDNS pods answer from the API server's list of Services. Their
+  configuration is the Corefile, in a ConfigMap in the namespace kube-system.
+question: Which part of a lookup fails? Repair it for all pods, not only for client.
+look: |
+  kubectl exec client -- curl -sS -m 2 http://web
+  kubectl exec client -- curl -sS -m 2 http://10.3.0.80
+  kubectl exec client -- cat /etc/resolv.conf
+  kubectl -n kube-system get pods,services,configmaps
+cluster: {nodes: 2}
+setup:
+- apply: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: client, labels: {app: client}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web, labels: {app: web}}
+    spec:
+      nodeName: node-1
+      containers: [{name: main, image: nginx}]
+    ---
+    apiVersion: v1
+    kind: Service
+    metadata: {name: web}
+    spec:
+      clusterIP: 10.3.0.80
+      selector: {app: web}
+      ports: [{port: 80}]
+- kubectl: wait --for=condition=Ready pod --all --timeout=100s
+fault:
+- kubectl: >-
+    -n kube-system get configmap coredns -o yaml
+    | sed 's/kubernetes cluster.local/kubernetes corp.local/' | kubectl replace -f -
+- kubectl: -n kube-system rollout restart deployment coredns
+- kubectl: -n kube-system rollout status deployment coredns
+checks:
+- goal: client gets the page at http://web.
+  pod: client
+  run: curl -sS -m 2 http://web
+  output: Welcome to nginx
+- goal: Cluster DNS resolves the standard names of other Services too.
+  pod: client
+  run: dig +short +time=2 +tries=1 @10.3.0.10 kubernetes.default.svc.cluster.local
+  output: 10.3.0.1
+settle: 10s
+hints:
+- |
+  Ask the server directly. A timeout points to the network; a response with an error
+  status points to the server.
+    kubectl exec client -- dig web.default.svc.cluster.local
+- |
+  CoreDNS responds, but does not know the name. Which zones does it serve? Compare
+  them with the search line of the pod's resolv.conf.
+    kubectl -n kube-system get configmap coredns -o yaml
+- |
+  CoreDNS takes a minute or two to notice a changed Corefile, unless you restart it:
+    kubectl -n kube-system edit configmap coredns
+    kubectl -n kube-system rollout restart deployment coredns
+- |
+  Let Podwire follow a packet and examine the cluster:
+    podwire trace client web:80
+    podwire diagnose
+solution:
+- kubectl: >-
+    -n kube-system get configmap coredns -o yaml
+    | sed 's/kubernetes corp.local/kubernetes cluster.local/' | kubectl replace -f -
+- kubectl: -n kube-system rollout restart deployment coredns
+- kubectl: -n kube-system rollout status deployment coredns
+shortcuts:
+- - pod: client
+    run: echo 10.3.0.80 web >> /etc/hosts
+explanation: |
+  The Corefile made CoreDNS serve Services under corp.local, while the kubelets still
+  told pods to search cluster.local. CoreDNS was healthy, but treated every name that
+  pods asked for as an external one.
+
+  On a real cluster, the domain is also set twice: in the Corefile, and as clusterDomain
+  in each kubelet's configuration. To migrate, serve both zones. For any DNS problem,
+  try the address first, then the full name with dig, then the short name.

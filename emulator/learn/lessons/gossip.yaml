@@ -1,0 +1,98 @@
+title: A running node is declared dead
+story: |
+  Kubernetes reports node-1 as Ready, and it answers ping. Yet the other nodes have
+  removed their routes to its pods, and client cannot reach web.
+concept: |
+  This pod network has no central list of routes. Each node runs a serf agent that
+  announces its pod subnet by gossip and regularly probes a random member. If a probe
+  gets no response, the agent asks other members to try. If they fail too, the member
+  is suspected, then declared failed, and its routes are removed.
+question: Why do the others consider node-1 failed? Bring it back into the group.
+look: |
+  kubectl get nodes
+  kubectl exec client -- curl -sS -m 2 http://10.3.0.80
+  podwire exec node-0 -- ip route
+  podwire exec node-0 -- serf members
+cluster: {nodes: 3, network: gossip}
+setup:
+- apply: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: client, labels: {app: client}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web, labels: {app: web}}
+    spec:
+      nodeName: node-1
+      containers: [{name: main, image: nginx}]
+    ---
+    apiVersion: v1
+    kind: Service
+    metadata: {name: web}
+    spec:
+      clusterIP: 10.3.0.80
+      selector: {app: web}
+      ports: [{port: 80}]
+- kubectl: wait --for=condition=Ready pod --all --timeout=100s
+fault:
+- node: node-1
+  run: |
+    iptables -N LEGACY-APP
+    iptables -A LEGACY-APP -p udp --dport 7900:7999 -j DROP
+    iptables -A LEGACY-APP -p tcp --dport 7900:7999 -j DROP
+    iptables -I INPUT -j LEGACY-APP
+    iptables -I OUTPUT -j LEGACY-APP
+- node: node-0
+  run: until serf members | grep node-1 | grep -q failed; do sleep 1; done
+checks:
+- goal: client gets the page of the Service web.
+  pod: client
+  run: curl -sS -m 2 http://10.3.0.80
+  output: Welcome to nginx
+- goal: node-0 considers node-1 alive.
+  node: node-0
+  run: serf members | grep node-1
+  output: alive
+- goal: client still runs on node-0, and web on node-1.
+  kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
+  output: node-0 node-1
+settle: 15s
+hints:
+- |
+  Every member has a separate view. Compare them: is one link broken, or is one node
+  isolated? Note the port in the members' addresses.
+    podwire exec node-1 -- serf members
+    podwire exec node-2 -- serf members
+- |
+  "Failed" means only that probes got no response. Test the agent's port, then look at
+  the packet counters of the firewall:
+    podwire exec node-0 -- nc -zv -w 2 node-1 7946
+    podwire exec node-1 -- iptables -vnL
+- |
+  Gossip needs UDP for probes and TCP to exchange the full state, in both directions.
+  Agents retry failed members only occasionally. After the repair, save the wait:
+    podwire exec node-1 -- serf join 172.17.4.201
+- |
+  Let Podwire follow a packet and examine the cluster:
+    podwire trace client 10.3.0.80:80
+    podwire diagnose
+solution:
+- node: node-1
+  run: iptables -I LEGACY-APP -p udp --dport 7946 -j ACCEPT
+- node: node-1
+  run: iptables -I LEGACY-APP -p tcp --dport 7946 -j ACCEPT
+- node: node-1
+  run: serf join 172.17.4.201
+explanation: |
+  Rules for an old application dropped ports 7900 to 7999 on node-1, including gossip's
+  7946. A failure detector cannot tell a dead node from an unreachable one, so each side
+  declared the other failed and removed its routes. The kubelet uses another port, so
+  Kubernetes saw nothing wrong.
+
+  On real clusters, Docker Swarm and MetalLB's speakers use the same protocol on the
+  same port, and Consul uses it on 8301. Look for "memberlist: Suspect" in their logs,
+  and always open the port for both TCP and UDP.

@@ -1,0 +1,86 @@
+title: Small pages load, large ones hang
+story: |
+  After network maintenance on node-1, all health checks pass and web's start page
+  loads. But the download of /report never finishes.
+concept: |
+  Each interface has a maximum packet size, its MTU. VXLAN adds 50 bytes, so pods get an
+  MTU of 1450 on a network of 1500. TCP chooses its segment size from the MTUs at the
+  two ends. If a hop between them has a smaller MTU, it drops the packet and sends the
+  ICMP error "fragmentation needed", and the sender then uses smaller packets. This is
+  path MTU discovery.
+question: Why does only the large response hang? There are several valid repairs.
+look: |
+  kubectl exec client -- curl -sS -m 2 http://web
+  kubectl exec client -- curl -sS -m 2 -o /dev/null http://web/report
+  kubectl get pods -o wide
+cluster: {nodes: 2}
+setup:
+- apply: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: client, labels: {app: client}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web, labels: {app: web}}
+    spec:
+      nodeName: node-1
+      containers: [{name: main, image: nginx}]
+    ---
+    apiVersion: v1
+    kind: Service
+    metadata: {name: web}
+    spec:
+      clusterIP: 10.3.0.80
+      selector: {app: web}
+      ports: [{port: 80}]
+- kubectl: wait --for=condition=Ready pod --all --timeout=100s
+- pod: web
+  run: dd if=/dev/zero of=/usr/share/nginx/html/report bs=1000 count=100
+fault:
+- node: node-1
+  run: |
+    iptables -I OUTPUT -p icmp --icmp-type destination-unreachable -j DROP
+    ip link set flannel.1 mtu 1300
+checks:
+- goal: client downloads all 100,000 bytes of http://web/report.
+  pod: client
+  run: curl -sS -m 3 -o /dev/null -w '%{size_download} bytes' http://web/report
+  output: 100000 bytes
+- goal: client still runs on node-0, and web on node-1.
+  kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
+  output: node-0 node-1
+hints:
+- |
+  Find the size at which packets disappear. Replace ADDRESS with web's pod address, and
+  vary -s; the headers add 28 bytes.
+    kubectl exec client -- ping -c 1 -W 1 -M do -s 1400 ADDRESS
+- |
+  The large packets travel from web to client. Compare the MTUs along that path:
+    podwire exec node-1 -- ip link
+    podwire exec node-0 -- ip link
+- |
+  A small MTU alone would do no harm, because the node would tell the sender. What
+  happens to that message?
+    podwire exec node-1 -- iptables -vnL OUTPUT
+- |
+  Let Podwire follow a packet and examine the cluster:
+    podwire trace client http://web/report
+    podwire diagnose
+solution:
+- node: node-1
+  run: ip link set flannel.1 mtu 1450
+- node: node-1
+  run: iptables -D OUTPUT -p icmp --icmp-type destination-unreachable -j DROP
+explanation: |
+  Two changes made a path MTU black hole. node-1's tunnel had an MTU of 1300, below the
+  pods' 1450, and its firewall dropped the ICMP errors that report this. Handshakes and
+  small responses fit; full-size segments were lost and retransmitted forever. Equal
+  MTUs, allowing the ICMP error, or clamping the MSS with TCPMSS each end the hang.
+
+  On a real cluster, suspect this when a VPN or a cloud network has a smaller MTU than
+  the pod network assumes. TLS handshakes often hang first, because certificates fill
+  a packet. Never block ICMP type 3, code 4.

@@ -1,0 +1,87 @@
+title: Pods on different nodes cannot talk
+story: |
+  Last night, the security team hardened node-1. Today all nodes are Ready and all
+  pods are Running, but the pod client on node-0 cannot reach web on node-1.
+concept: |
+  The network between the nodes knows nothing about pod addresses. flannel therefore
+  builds an overlay: a route sends packets for another node's pods to the device
+  flannel.1, which wraps each one in a UDP packet from node to node (VXLAN). The
+  other node unwraps it and routes it to the pod. Every packet thus has two sets of
+  addresses, and the nodes' network sees only the outer one.
+question: Where do the packets get lost? Repair it without moving a pod.
+look: |
+  kubectl get pods -o wide
+  kubectl exec client -- curl -sS -m 2 http://10.3.0.80
+  podwire exec node-0 -- ip route
+  podwire exec node-0 -- ip -d link show flannel.1
+cluster: {nodes: 2}
+setup:
+- apply: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: client, labels: {app: client}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web, labels: {app: web}}
+    spec:
+      nodeName: node-1
+      containers: [{name: main, image: nginx}]
+    ---
+    apiVersion: v1
+    kind: Service
+    metadata: {name: web}
+    spec:
+      clusterIP: 10.3.0.80
+      selector: {app: web}
+      ports: [{port: 80}]
+- kubectl: wait --for=condition=Ready pod --all --timeout=100s
+fault:
+- node: node-1
+  run: |
+    iptables -N HARDENING
+    iptables -A HARDENING -p tcp --dport 23 -j DROP
+    iptables -A HARDENING -p udp --dport 53 -j RETURN
+    iptables -A HARDENING -p udp --dport 123 -j RETURN
+    iptables -A HARDENING -p udp --dport 1024:9999 -j DROP
+    iptables -I INPUT -j HARDENING
+checks:
+- goal: client gets the page of the Service web.
+  pod: client
+  run: curl -sS -m 2 http://10.3.0.80
+  output: Welcome to nginx
+- goal: client still runs on node-0, and web on node-1.
+  kubectl: get pod client web -o jsonpath='{.items[*].spec.nodeName}'
+  output: node-0 node-1
+hints:
+- |
+  Test the layers separately. Do the nodes reach each other? Does web work locally?
+    podwire exec node-0 -- ping -c 1 node-1
+    podwire exec node-1 -- curl -sS -m 2 http://10.3.0.80
+- |
+  Watch node-1 while you repeat the request in a second terminal. Do the wrapped
+  packets arrive, on which port, and do they come out of the tunnel?
+    podwire exec node-1 -- tcpdump -n -c 2 -i eth0 udp
+    podwire exec node-1 -- ip -s link show flannel.1
+- |
+  The outer packet is addressed to the node itself, so it passes the INPUT chain.
+  Which rule's counter grows with each request?
+    podwire exec node-1 -- iptables -vnL
+- |
+  Let Podwire follow a packet and examine the cluster:
+    podwire trace client 10.3.0.80:80
+    podwire diagnose
+solution:
+- node: node-1
+  run: iptables -I HARDENING -p udp --dport 8472 -j ACCEPT
+explanation: |
+  node-1's firewall dropped a range of UDP ports that included 8472, the port of
+  flannel's VXLAN. Ping and the kubelet do not use the tunnel, so the node looked
+  healthy while all pod traffic from other nodes was lost.
+
+  On a real cluster, the rule is usually in firewalld, ufw or a cloud security group.
+  The sign is that pods reach each other on one node but not across nodes. Allow
+  UDP 8472 between the nodes for flannel and Cilium, or UDP 4789 for Calico's VXLAN.

@@ -1,0 +1,103 @@
+title: A NetworkPolicy locks out the wrong pod
+story: |
+  Only the pod client may use the Service web, so your team wrote a NetworkPolicy. It
+  passed the review, and it does keep the pod intruder out. It also keeps client out.
+concept: |
+  A pod accepts all traffic until a NetworkPolicy selects it. From then on, it accepts
+  only what a rule of some policy allows, and a rule matches only if both the source
+  and the port match. The pod network enforces this: Calico writes iptables rules for
+  each pod's interface. They drop packets silently, so clients see a timeout.
+question: Why does the rule not match? Let client in, and keep intruder out.
+look: |
+  kubectl exec client -- curl -sS -m 2 http://web:8080
+  kubectl describe networkpolicy protect-web
+  kubectl get pods -o wide --show-labels
+cluster: {nodes: 2, network: calico}
+setup:
+- apply: |
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: client, labels: {app: client}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: intruder, labels: {app: intruder}}
+    spec:
+      nodeName: node-0
+      containers: [{name: main, image: nicolaka/netshoot, command: [sleep, infinity]}]
+    ---
+    apiVersion: v1
+    kind: Pod
+    metadata: {name: web, labels: {app: web}}
+    spec:
+      nodeName: node-1
+      containers: [{name: main, image: nginx}]
+    ---
+    apiVersion: v1
+    kind: Service
+    metadata: {name: web}
+    spec:
+      clusterIP: 10.3.0.80
+      selector: {app: web}
+      ports: [{port: 8080, targetPort: 80}]
+    ---
+    apiVersion: networking.k8s.io/v1
+    kind: NetworkPolicy
+    metadata: {name: protect-web}
+    spec:
+      podSelector: {matchLabels: {app: web}}
+      ingress:
+      - from: [{podSelector: {matchLabels: {app: client}}}]
+        ports: [{port: 80}]
+- kubectl: wait --for=condition=Ready pod --all --timeout=100s
+fault:
+- kubectl: >-
+    patch networkpolicy protect-web --type=json
+    -p '[{"op":"replace","path":"/spec/ingress/0/ports/0/port","value":8080}]'
+checks:
+- goal: client gets the page at http://web:8080.
+  pod: client
+  run: curl -sS -m 2 http://web:8080
+  output: Welcome to nginx
+- goal: Connections from intruder to web are still dropped.
+  pod: intruder
+  run: curl -sS -m 2 http://10.3.0.80:8080
+  exitCode: 28
+- goal: So are connections from other nodes, so web itself is protected.
+  node: node-0
+  run: curl -sS -m 2 http://10.3.0.80:8080
+  exitCode: 28
+hints:
+- |
+  Check the policy's three parts against the facts: the pods that it selects, the
+  source that it allows, and the port.
+    kubectl get networkpolicy protect-web -o yaml
+    kubectl describe service web
+- |
+  Policies see packets, not Services. Repeat the request, and see how node-0 rewrote it
+  before it reached web. The second half of an entry is the expected reply.
+    podwire exec node-0 -- conntrack -L -d 10.3.0.80
+- |
+  Compare that packet with the rule that Calico made from the policy:
+    podwire exec node-1 -- iptables-save -t filter | grep cali-pi-
+- |
+  Let Podwire follow a packet and examine the cluster:
+    podwire trace client web:8080
+    podwire diagnose
+solution:
+- kubectl: >-
+    patch networkpolicy protect-web --type=json
+    -p '[{"op":"replace","path":"/spec/ingress/0/ports/0/port","value":80}]'
+shortcuts:
+- - kubectl: delete networkpolicy protect-web
+explanation: |
+  The policy allowed port 8080, the Service's port. kube-proxy rewrites the destination
+  to the pod's address and port 80 before any policy sees the packet, so the rule never
+  matched. Policies always name the pod's port.
+
+  Real clusters behave the same way, and for the same reason an ipBlock with a ClusterIP
+  does not match. Deleting a policy shows whether it is the cause, but also removes the
+  protection: after every change, test one client that must pass and one that must not.

@@ -1,0 +1,72 @@
+"""The processes of a lesson's cluster, which outlive each ``podwire learn`` command."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from typing import TYPE_CHECKING
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.status import fetch_status
+from podwire.emulator.cluster.state.contents import own_entries
+from podwire.emulator.cluster.state.home import cluster_directory
+from podwire.emulator.learn.exercise import exercise_on
+from podwire.emulator.learn.progress import Progress
+from podwire.emulator.testing.backends.process import run_podwire_now
+from podwire.emulator.testing.backends.processes import Processes
+
+if TYPE_CHECKING:
+    from podwire.emulator.learn.exercise import Result
+    from podwire.emulator.learn.lesson import Lesson
+
+
+class _Running(Processes):
+    """The machines of a cluster that another process started."""
+
+    async def start(self) -> None:
+        self._initial = await fetch_status(self._name)
+
+
+def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
+    """Start a new cluster and break it; a failure or an interrupt removes it again."""
+    if own_entries(cluster_directory(cluster)):
+        raise UsageError(
+            f"cluster {cluster!r} exists and does not belong to a lesson; choose another name "
+            "with --name"
+        )
+    with tempfile.NamedTemporaryFile("w", prefix="podwire-lesson-", suffix=".yaml") as file:
+        file.write(lesson.cluster)
+        file.flush()
+        run_podwire_now("up", f"--name={cluster}", "--detach", "--only-new", file.name)
+    try:
+        Progress(name, source).save(cluster)
+        asyncio.run(_prepare(cluster, lesson, name))
+        Progress(name, source, is_prepared=True).save(cluster)
+    except BaseException:
+        remove(cluster)
+        raise
+
+
+def remove(cluster: str) -> None:
+    """Stop a lesson's cluster and remove its files."""
+    run_podwire_now("down", f"--name={cluster}")
+
+
+async def check(cluster: str, lesson: Lesson) -> list[Result]:
+    """Run the lesson's checks."""
+    async with exercise_on(lesson, await _machines(cluster)) as exercise:
+        return await exercise.check()
+
+
+async def _prepare(cluster: str, lesson: Lesson, name: str) -> None:
+    async with exercise_on(lesson, await _machines(cluster)) as exercise:
+        try:
+            await exercise.prepare()
+        except PodwireError as error:
+            raise PodwireError(f"{name}: {error}") from None
+
+
+async def _machines(cluster: str) -> _Running:
+    machines = _Running(cluster, ())
+    await machines.start()
+    return machines

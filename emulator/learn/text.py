@@ -1,0 +1,85 @@
+"""What the learner reads."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import textwrap
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.learn.lesson import Apply
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.learn.exercise import Result
+    from podwire.emulator.learn.lesson import Lesson, Step
+
+DEFAULT_CLUSTER: Final = "lesson"
+# Without --name, these would act on the learner's default cluster.
+_CLUSTER_COMMAND: Final = re.compile(
+    r"\bpodwire (exec|shell|trace|diagnose|status|logs|capture|env|kubeconfig|kubectl|calicoctl|ui"
+    r"|cut|impair|crash|poweroff|hang|slow|incident|heal|join|stop|start|down|nodes \w+)\b"
+    r"(?! --name)"
+)
+_PLAIN_COMMAND: Final = re.compile(r"[\w./:,@%+-]+( [\w./:=,@%+ -]*)?")
+
+
+def learn_command(action: str, cluster: str) -> str:
+    """The command line of an action of ``podwire learn``."""
+    return f"podwire learn {action}" + ("" if cluster == DEFAULT_CLUSTER else f" --name {cluster}")
+
+
+def for_cluster(text: str, cluster: str) -> str:
+    """Add ``--name`` to the podwire commands in a lesson's text."""
+    return _CLUSTER_COMMAND.sub(rf"\g<0> --name {cluster}", text)
+
+
+def introduction(lesson: Lesson, cluster: str) -> str:
+    """The story, the question, and how to continue."""
+    look = f'eval "$(podwire env)"  # first: point kubectl at this cluster\n{lesson.look}'
+    goals = "\n".join(f"- {check.goal}" for check in lesson.checks)
+    actions = "\n".join(learn_command(each, cluster) for each in ("check", "hint", "stop"))
+    parts = (
+        f"{lesson.title}\n{'=' * len(lesson.title)}\n\n{lesson.story}",
+        _section("Background", lesson.concept),
+        _section("Your task", f"{lesson.question}\n\n{goals}"),
+        _section("Look around (without kubectl, use 'podwire kubectl')", look.strip()),
+        _section("Check your repair, get a hint, or remove the cluster", actions),
+    )
+    return for_cluster("\n\n".join(filter(None, parts)), cluster)
+
+
+def outcome(results: Sequence[Result]) -> str:
+    """One line for each goal, and the symptom of each that is not met."""
+    return "\n".join(
+        f"FAIL  {each.check.goal}\n      {each.problem}"
+        if each.problem
+        else f"ok    {each.check.goal}"
+        for each in results
+    )
+
+
+def solution(lesson: Lesson, cluster: str) -> str:
+    """The solution as commands for the learner's shell."""
+    return "\n".join(_command_line(step, cluster) for step in lesson.solution)
+
+
+def _section(heading: str, body: str) -> str:
+    return body and f"{heading}:\n\n{textwrap.indent(body, '  ')}"
+
+
+def _command_line(step: Step, cluster: str) -> str:
+    if isinstance(step, Apply):
+        end = "EOF"
+        while end in step.text:
+            end += "_"
+        return f"kubectl apply -f - <<'{end}'\n{step.text}\n{end}"
+    if not (step.node or step.pod):
+        return step.script
+    is_plain = _PLAIN_COMMAND.fullmatch(step.script)
+    command = step.script if is_plain else f"sh -ec {shlex.quote(step.script)}"
+    if step.node:
+        return f"podwire exec --name {cluster} {step.node} -- {command}"
+    namespace = "" if step.namespace == "default" else f" -n {step.namespace}"
+    return f"kubectl exec{namespace} {step.pod} -- {command}"

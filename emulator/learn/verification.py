@@ -1,0 +1,90 @@
+"""``podwire learn verify``: play a lesson in virtual time, as its author's test."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.spec.cluster_file import load_spec
+from podwire.emulator.learn.exercise import describe, exercise_on, unmet
+from podwire.emulator.net.sim.world import simulate
+from podwire.emulator.testing.backends.virtual import Simulated
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Sequence
+
+    from podwire.emulator.learn.exercise import Exercise
+    from podwire.emulator.learn.lesson import Lesson, Step
+
+# How long the fault must last by itself.
+LESSON_MINUTES: Final = 10
+# No learner is faster; and 'kubectl rollout restart' has no effect twice within a second.
+READING_S: Final = 5.0
+
+
+def verify(lesson: Lesson, report: Callable[[str], None]) -> None:
+    """Report each property that the lesson has; raises PodwireError for the first it lacks."""
+    # A simulation holds only one cluster.  Daemons' timers can make a solution work only early or
+    # only late.
+    simulate(lambda _: _solve_immediately(lesson, report), seed=0)
+    simulate(lambda _: _solve_later(lesson, report), seed=0)
+    for index in range(len(lesson.shortcuts)):
+        _verify_shortcut(lesson, index, report)
+
+
+def _verify_shortcut(lesson: Lesson, index: int, report: Callable[[str], None]) -> None:
+    steps = lesson.shortcuts[index]
+    simulate(lambda _: _reject(lesson, f"shortcuts[{index}]", steps, report), seed=0)
+
+
+async def _solve_immediately(lesson: Lesson, report: Callable[[str], None]) -> None:
+    async with _broken_cluster(lesson) as exercise:
+        report("the checks pass after the setup and fail after the fault")
+        await asyncio.sleep(READING_S)
+        await _solve(lesson, exercise)
+        report("the checks pass after the solution")
+
+
+async def _solve_later(lesson: Lesson, report: Callable[[str], None]) -> None:
+    async with _broken_cluster(lesson) as exercise:
+        await asyncio.sleep(LESSON_MINUTES * 60)
+        if not unmet(await exercise.check()):
+            raise PodwireError(
+                f"fault: the cluster repaired itself within {LESSON_MINUTES} minutes; choose a "
+                "fault that no daemon undoes"
+            )
+        await _solve(lesson, exercise)
+        report(f"the fault lasts {LESSON_MINUTES} minutes, and the solution also works then")
+
+
+async def _solve(lesson: Lesson, exercise: Exercise) -> None:
+    await exercise.perform(lesson.solution)
+    if unmet(results := await exercise.check()):
+        raise PodwireError(
+            f"solution: the checks still fail ({describe(results)}); correct the solution, or "
+            "raise 'settle' if it needs more time"
+        )
+
+
+async def _reject(
+    lesson: Lesson, where: str, steps: Sequence[Step], report: Callable[[str], None]
+) -> None:
+    async with _broken_cluster(lesson) as exercise:
+        await exercise.perform(steps)
+        if not (failed := unmet(await exercise.check())):
+            raise PodwireError(f"{where}: all checks pass; add a check that rejects this shortcut")
+        report(f"{where} is rejected by {', '.join(each.check.command.where for each in failed)}")
+
+
+@contextlib.asynccontextmanager
+async def _broken_cluster(lesson: Lesson) -> AsyncGenerator[Exercise]:
+    machines = Simulated(load_spec(lesson.cluster))
+    await machines.start()
+    try:
+        async with exercise_on(lesson, machines) as exercise:
+            await exercise.prepare()
+            yield exercise
+    finally:
+        await machines.stop()
