@@ -32,6 +32,13 @@ if TYPE_CHECKING:
     from podwire.emulator.base.errors import UsageError
     from podwire.emulator.cluster.spec.fields import Fields
     from podwire.emulator.cluster.virtual.simulated import SimulatedNode, start_nodes
+    from podwire.emulator.host.control.wants import (
+        WantedChain,
+        WantedDevice,
+        WantedRoute,
+        WantedVtep,
+        Wants,
+    )
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.addr import Prefix, format_ip, parse_ip
     from podwire.emulator.net.aio.stack import StackNetwork
@@ -73,6 +80,11 @@ __all__ = [
     "UnderlayEntry",
     "UsageError",
     "Verb",
+    "WantedChain",
+    "WantedDevice",
+    "WantedRoute",
+    "WantedVtep",
+    "Wants",
     "World",
     "bridged_pods",
     "format_ip",
@@ -91,6 +103,7 @@ _SOURCES = {
         "Network NodeNetwork Ports Misconfiguration Traffic Verb require_subnets"
     ),
     "emulator.base.errors": "UsageError",
+    "emulator.host.control.wants": "WantedChain WantedDevice WantedRoute WantedVtep Wants",
     "emulator.host.role": "RoleEnv",
     "emulator.cluster.spec.fields": "Fields",
     "emulator.cluster.virtual.simulated": "SimulatedNode start_nodes",
