@@ -8,10 +8,11 @@ from podwire.agents.node.control import daemon_state, obstacles
 from podwire.agents.node.control.blocked import blocked
 from podwire.agents.node.control.kernel_state import brief_state, namespace_state
 from podwire.agents.node.control.mismatches import mismatches
+from podwire.emulator.net.faults import DNS_PODS
 
 if TYPE_CHECKING:
     from podwire.agents.node.services import Services
-    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.node_state import NodeState, PortImpairment
     from podwire.emulator.net.stack.kernel import Kernel
 
 
@@ -24,6 +25,7 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
     return {
         "name": name,
         "enforces_policies": services.enforces_policies,
+        "dns_port": _dns_port(kernel),
         "namespaces": [brief_state(kernel.root)]
         if brief
         else [namespace_state(ns) for ns in (kernel.root, *others)],
@@ -39,4 +41,13 @@ def inspect(name: str, kernel: Kernel, services: Services, *, brief: bool = Fals
         "daemon_faults": obstacles.daemon_faults(services),
         "links": obstacles.impaired_links(links),
         "misconfigurations": obstacles.misconfigurations(services),
+    }
+
+
+def _dns_port(kernel: Kernel) -> PortImpairment:
+    applied = () if kernel.pod_impairments is None else kernel.pod_impairments.faults
+    found = [each.impairment for each in applied if each.impairment.port and DNS_PODS in each.near]
+    return {
+        "loss": max((each.loss for each in found), default=0.0),
+        "delay_s": sum(each.delay_s for each in found),
     }

@@ -29,6 +29,13 @@ class Device(TypedDict):
     tx_dropped: int
 
 
+class PortImpairment(TypedDict):
+    """What the interfaces of DNS pods do to port 53; ``loss`` is a percentage."""
+
+    loss: float
+    delay_s: float
+
+
 class Route(TypedDict):
     """A route; ``dst`` is a prefix such as ``0.0.0.0/0``, and ``via`` is "" without a gateway."""
 
@@ -229,3 +236,4 @@ class NodeState(TypedDict):
     misconfigurations: list[Misconfigured]
     # Whether its pod network enforces NetworkPolicies.
     enforces_policies: bool
+    dns_port: PortImpairment

@@ -81,9 +81,7 @@ async def expect(
 
 async def rows_38_to_40_and_45(cluster: Cluster) -> None:
     await expect(cluster, [policy("deny-all", "web", "ingress")], "deny-all isolates w1", "client")
-    address = (await cluster.get("service/web"))["spec"]["clusterIP"]
-    no_egress = policy("no-egress", "client", "egress")
-    await expect(cluster, [no_egress], "no-egress isolates client", target=f"{address}:80")
+    await expect(cluster, [policy("no-egress", "client", "egress")], "no-egress isolates client")
     await expect(cluster, [ingress(app("front"))], "guard", "app=front", "client has app=client")
     facts = ("typo selects no pod", "app=wbe", "w1 has app=web")
     await expect(cluster, [policy("typo", "wbe", "ingress")], *facts, delivered=True)

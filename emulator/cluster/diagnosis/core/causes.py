@@ -5,6 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.dns.clients import check_clients
+from podwire.emulator.cluster.diagnosis.core.dns.lookups import explain_lookup
+from podwire.emulator.cluster.diagnosis.core.dns.names import check_aliases
+from podwire.emulator.cluster.diagnosis.core.dns.server import check_server
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.policies.drops import explain_drop
 from podwire.emulator.cluster.diagnosis.core.policies.ineffective import (
@@ -23,15 +27,24 @@ if TYPE_CHECKING:
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
 
+
+def _explain_lookup(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    return explain_lookup(attempt, evidence, explain)
+
+
 # Each returns the cause of a failed or degraded attempt, or None if it is not in its layer.
 EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
+    _explain_lookup,
     explain_drop,
-    explain_not_blocked,
     explain_services,
+    explain_not_blocked,
 )
 
 # Each returns the problems of its layer, without a probe; ``diagnose`` adds those of routing.
 CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
+    check_server,
+    check_clients,
+    check_aliases,
     check_services,
     check_policies,
 )

@@ -97,7 +97,7 @@ def _peer_misses(peer: Object, flow: Flow) -> Iterator[Miss]:
         return
     if pods is None and spaces is None:
         return
-    which = f"pods with {selector_text(pods)}" if selector_text(pods or {}) else "pods"
+    which = f"pods with {terms}" if (terms := selector_text(pods or {})) else "pods"
     where = f"namespace {flow.own.namespace}"
     if spaces is not None:
         text = selector_text(spaces)

@@ -1,0 +1,1 @@
+"""Explains lookups that fail or are slow."""

@@ -1,0 +1,175 @@
+"""``trace`` and ``diagnose`` say why a name does not resolve."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from podwire.agents.controllers.clusterdns.core import COREFILE
+from podwire.emulator.base.errors import UsageError
+from tests.support.cluster.diagnosis import pod, service, set_scene, sh
+
+if TYPE_CHECKING:
+    from podwire import Cluster
+
+
+async def expect(
+    cluster: Cluster, source: str, target: str, *facts: str, delivered: bool = False
+) -> None:
+    trace = await cluster.trace(source, target)
+    said = f"{trace.cause}. {trace.remedy}"
+    assert trace.delivered == delivered, said
+    assert [each for each in facts if each not in said] == [], said
+    assert facts or not trace.cause
+
+
+async def start(cluster: Cluster) -> None:
+    await set_scene(cluster)
+    await cluster.wait("deployment/coredns", namespace="kube-system")
+    await asyncio.sleep(2)
+
+
+async def kinds(cluster: Cluster) -> list[str]:
+    return [each.kind for each in await cluster.diagnose()]
+
+
+async def kubectl(cluster: Cluster, arguments: str) -> None:
+    await sh(cluster, "node-0", f"kubectl {arguments}")
+
+
+async def client(cluster: Cluster, name: str, **spec: Any) -> str:
+    manifest = pod(name, "node-0", "nicolaka/netshoot", command=["sleep", "infinity"])
+    manifest["spec"] |= spec
+    await cluster.apply(manifest)
+    await cluster.wait(f"pod/{name}")
+    return name
+
+
+async def alias(cluster: Cluster, name: str, target: str) -> str:
+    await cluster.apply(service(name) | {"spec": {"type": "ExternalName", "externalName": target}})
+    await asyncio.sleep(1)
+    return f"{name}:80"
+
+
+async def restart_dns(cluster: Cluster, corefile: str = COREFILE) -> None:
+    metadata = {"name": "coredns", "namespace": "kube-system"}
+    data = {"Corefile": corefile}
+    await cluster.apply(
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+    )
+    await kubectl(cluster, "-n kube-system delete pod -l k8s-app=kube-dns")
+    await asyncio.sleep(40)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_rows_16_26_27_names(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    await kubectl(cluster, "create namespace shop")
+    await kubectl(cluster, "-n shop create service clusterip db --tcp=80")
+    await expect(cluster, "client", "db:80", "db is in namespace shop", "db.shop")
+    await expect(cluster, "client", "web.shop:80", "web is in namespace default")
+    with pytest.raises(UsageError, match="no Service wbe in namespace default; there is web"):
+        await cluster.trace("client", "wbe:80")
+    await expect(cluster, "client", "web.default.svc.corp:80", "web.default.svc.cluster.local")
+    with pytest.raises(UsageError, match="the cluster has no upstream name server"):
+        await cluster.trace("client", "example.com:80")
+    await cluster.apply(service("quiet", "wbe", clusterIP="None"))
+    await expect(cluster, "client", "quiet:80", "app=wbe", "has no address")
+
+    target = await alias(cluster, "outside", "nowhere.example.com")
+    await expect(cluster, "client", target, "alias of nowhere.example.com", "externalName")
+    target = await alias(cluster, "short", "web.default")
+    await expect(cluster, "client", target, "alias of", "web.default.svc.cluster.local")
+    target = await alias(cluster, "typo", "wbe.default.svc.cluster.local")
+    await expect(cluster, "client", target, "alias of", "there is web")
+    target = await alias(cluster, "good", "web.default.svc.cluster.local")
+    await expect(cluster, "client", target, delivered=True)
+    assert (await kinds(cluster)).count("external-name") == 2
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_rows_32_to_34_settings_of_the_pod(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    name = await client(cluster, "plain", dnsPolicy="Default")
+    await expect(cluster, name, "web:80", "node's resolver", "dnsPolicy: ClusterFirst")
+    name = await client(cluster, "host", hostNetwork=True)
+    await expect(cluster, name, "web:80", "hostNetwork", "ClusterFirstWithHostNet")
+    name = await client(cluster, "bare", dnsPolicy="None", dnsConfig={"nameservers": ["10.3.0.10"]})
+    await expect(cluster, name, "web:80", "searches no domains", "default.svc.cluster.local")
+    name = await client(cluster, "dots", dnsConfig={"options": [{"name": "ndots", "value": "1"}]})
+    await expect(cluster, name, "web.default:80", "ndots:1")
+    name = await client(cluster, "aliased", hostAliases=[{"ip": "10.2.9.9", "hostnames": ["web"]}])
+    await expect(cluster, name, "web:80", "10.2.9.9", "hostAliases", "hides Service web")
+    assert await kinds(cluster) == []
+    name = await client(cluster, "own", dnsPolicy="None", dnsConfig={"nameservers": ["10.3.0.53"]})
+    await expect(cluster, name, "web:80", "10.3.0.53", "10.3.0.10", "dnsConfig")
+    assert await kinds(cluster) == ["dns-server"]
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, rbac=True)
+async def test_rows_28_to_31_35_36_the_server(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    async with cluster.crash("dns"):
+        await expect(cluster, "client", "web:80", "Cluster DNS does not answer", "podwire heal")
+        assert await kinds(cluster) == ["dns-down"]
+    async with cluster.slow("dns", delay=2):
+        await expect(cluster, "client", "web:80", "takes 2.0 s", "podwire heal", delivered=True)
+        assert await kinds(cluster) == ["dns-slow"]
+
+    await kubectl(cluster, "-n kube-system scale deployment coredns --replicas=0")
+    await asyncio.sleep(10)
+    await expect(cluster, "client", "web:80", "Cluster DNS has no", "scale deployment coredns")
+    assert await kinds(cluster) == ["scaled-to-zero"]
+    await kubectl(cluster, "-n kube-system scale deployment coredns --replicas=1")
+
+    for old, new, kind, facts in (
+        ("/etc/resolv.conf", "127.0.0.1", "dns-loop", ("to itself", "127.0.0.1")),
+        ("kubernetes cluster", "kubernetes corp", "dns-zone", ("corp.local", "cluster.local")),
+        ("loadbalance", "lodbalance", "dns-corefile", ("rejects its Corefile", "lodbalance")),
+    ):
+        await restart_dns(cluster, COREFILE.replace(old, new))
+        await expect(cluster, "client", "web:80", *facts)
+        assert await kinds(cluster) == [kind]
+
+    binding = await cluster.get("clusterrolebinding/system:coredns")
+    await kubectl(cluster, "delete clusterrolebinding system:coredns")
+    await restart_dns(cluster)
+    await expect(cluster, "client", "web:80", "RBAC forbids", "services")
+    assert await kinds(cluster) == ["dns-forbidden"]
+    await cluster.apply(binding | {"metadata": {"name": "system:coredns"}})
+    await asyncio.sleep(60)
+    await expect(cluster, "client", "web:80", delivered=True)
+    assert await kinds(cluster) == []
+
+    await kubectl(cluster, "-n kube-system delete service kube-dns")
+    await asyncio.sleep(2)
+    await expect(cluster, "client", "web:80", "kube-dns does not exist", "10.3.0.10")
+    assert await kinds(cluster) == ["dns-service-missing"]
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="calico")
+async def test_row_37_lost_queries(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await start(cluster)
+    rule = "PREROUTING -t raw -p udp --dport 53 -j DROP"
+    await sh(cluster, "node-0", f"iptables -I {rule}")
+    await expect(cluster, "client", "web:80", "DNS queries of client", "node-0", "--dport 53")
+    await sh(cluster, "node-0", f"iptables -D {rule}")
+
+    spec = {
+        "podSelector": {"matchLabels": {"app": "client"}},
+        "policyTypes": ["Egress"],
+        "egress": [{"to": [{"podSelector": {"matchLabels": {"app": "web"}}}]}],
+    }
+    policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "spec": spec}
+    await cluster.apply(policy | {"metadata": {"name": "to-web"}})
+    await asyncio.sleep(2)
+    await expect(
+        cluster, "client", "web:80", "to-web drops the DNS queries of client", "UDP and TCP"
+    )
+    assert await kinds(cluster) == ["policy-dns"]
