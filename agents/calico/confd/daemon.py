@@ -73,6 +73,7 @@ class ConfdConfig:
 
     ``root`` is the node's root directory; ``router_id`` is calico-node's CALICO_ROUTER_ID.
     ``bfd`` enables BFD with the peers, for which Calico's resources have no field.
+    ``on_missing_passwords`` receives the reason for each password that cannot be read.
     """
 
     node_name: str
@@ -81,6 +82,7 @@ class ConfdConfig:
     timers: Timers = CALICO_TIMERS
     recovery_wait_s: float = 240.0
     bfd: BfdOptions | None = None
+    on_missing_passwords: Callable[[list[str]], None] = lambda reasons: None
 
 
 async def run_confd(
@@ -262,6 +264,9 @@ class _Confd:
             return
         problems = list(plan.problems)
         await self._read_passwords(group, plan, problems)
+        self._config.on_missing_passwords(
+            [each.partition(";")[0] for each in problems if each.endswith(_NO_PASSWORD)]
+        )
         try:
             speaker = self._configs.make(plan, self._passwords)
         except PodwireError as error:

@@ -11,14 +11,14 @@ from podwire.agents.pod_network import Misconfiguration
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator, Mapping, Sequence
 
     from podwire.agents.calico.store.datastore import KVPair
     from podwire.agents.node.config import NodeConfig
 
 
 def misconfigurations(
-    config: NodeConfig, items: Mapping[str, KVPair]
+    config: NodeConfig, items: Mapping[str, KVPair], missing_passwords: Sequence[str]
 ) -> Iterator[Misconfiguration]:
     """Yield the problems of a node; ``items`` is its copy of the datastore."""
     name, address = config.kubernetes_name, format_ip(config.ip)
@@ -46,6 +46,15 @@ def misconfigurations(
             "Add a BGPPeer for a route reflector, or enable the mesh: podwire calicoctl patch "
             'bgpconfiguration default -p \'{"spec":{"nodeToNodeMeshEnabled":true}}\'',
             is_local=False,
+        )
+    for reason in missing_passwords:
+        yield Misconfiguration(
+            "no-bgp-password",
+            f"Calico cannot read a BGP password ({reason}), so sessions with peers that expect "
+            "it cannot be established.",
+            "Create the Secret with that key, or correct the reference to it.",
+            is_local=False,
+            needs_failed_session=True,
         )
     own_as = parse_as(bgp.get("asNumber")) or parse_as(settings.get("asNumber")) or DEFAULT_AS
     for peer, spec in peers.items():

@@ -102,6 +102,7 @@ class CalicoNetwork(NodeNetwork):
             network=machine.servers,
         )
         self._tunnel_mtu = 0
+        self._missing_passwords: list[str] = []
         # Of the last felix that has programmed the kernel.
         self._dataplane: Dataplane | None = None
         self.plugin = self._cni = CalicoCni(
@@ -230,7 +231,11 @@ class CalicoNetwork(NodeNetwork):
                 bfd.interval_s, bfd.interval_s, multiplier=bfd.multiplier, graceful=bfd.graceful
             )
         confd = ConfdConfig(
-            self._config.kubernetes_name, self._config.root, timers=TIMERS, bfd=options
+            self._config.kubernetes_name,
+            self._config.root,
+            timers=TIMERS,
+            bfd=options,
+            on_missing_passwords=self._note_missing_passwords,
         )
         await run_confd(
             confd,
@@ -240,6 +245,9 @@ class CalicoNetwork(NodeNetwork):
             self._bird.configure,
             self._mirror,
         )
+
+    def _note_missing_passwords(self, reasons: list[str]) -> None:
+        self._missing_passwords = reasons
 
     async def _run_bird(self, daemon_env: DaemonEnv) -> None:
         await self._felix_settled.wait()
@@ -283,7 +291,7 @@ class CalicoNetwork(NodeNetwork):
         """The settings in Calico's resources that cannot work on this node."""
         from podwire.agents.calico.parts.misconfigurations import misconfigurations
 
-        return list(misconfigurations(self._config, self._mirror.items))
+        return list(misconfigurations(self._config, self._mirror.items, self._missing_passwords))
 
     def _set_dataplane(self, dataplane: Dataplane) -> None:
         self._dataplane = dataplane

@@ -59,7 +59,7 @@ async def repair(cluster: Cluster, finding: Finding, wait_s: float = 0) -> None:
 
 
 @pytest.mark.podwire(EMULATED, time="virtual")
-async def test_firewalls_rows_25_48_51_52(podwire_cluster: Cluster) -> None:
+async def test_firewalls_and_devices_rows_25_48_51_52_56_61(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
     ports = [{"port": 80, "nodePort": 30080}]
@@ -78,6 +78,17 @@ async def test_firewalls_rows_25_48_51_52(podwire_cluster: Cluster) -> None:
     ):
         await sh(cluster, "node-1", script)
         await repair(cluster, await only_finding(cluster, "node-1's firewall", *facts))
+    for node in ("node-0", "node-1", "node-2"):
+        await sh(cluster, node, "iptables -I INPUT -p udp -j DROP")
+    await only_finding(cluster, "On node-0, node-1 and node-2, the firewall drops")
+    for node in ("node-0", "node-1", "node-2"):
+        await sh(cluster, node, "iptables -D INPUT -p udp -j DROP")
+    for script, fact in (
+        ("ip link set flannel.1 address 02:00:00:00:00:99", "MAC address 02:00:00:00:00:99"),
+        ("ip link del cni0", "has lost cni0"),
+    ):
+        await sh(cluster, "node-1", script)
+        await repair(cluster, await only_finding(cluster, fact), 1)
     harmless = (
         "iptables -A INPUT -p tcp --dport 22 -j DROP; iptables -A INPUT -m limit -j LOG;"
         "iptables -A INPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT;"
@@ -158,6 +169,33 @@ async def test_calico_rows_72_74_75(podwire_cluster: Cluster) -> None:
     await sh(cluster, "node-0", f"calicoctl patch node node-1 -p '{patch}'")
     await asyncio.sleep(5)
     await repair(cluster, await only_finding(cluster, "10.0.2.15 for node-1", traced=True), 30)
+
+
+@pytest.mark.podwire(time="virtual", network="calico", nodes=2)
+async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+
+    async def apply(kind: str, name: str, **spec: object) -> None:
+        metadata = {"name": name}
+        version = "crd.projectcalico.org/v1"
+        await cluster.apply(
+            {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}
+        )
+        await asyncio.sleep(20)
+
+    await apply("BGPConfiguration", "default", nodeToNodeMeshEnabled=False)
+    await apply("BGPPeer", "to-0", node="node-1", peerIP="172.17.4.201", asNumber=64512)
+    second = {"node": "node-0", "peerIP": "172.17.4.202"}
+    await apply("BGPPeer", "to-1", **second, asNumber=65000)
+    await only_finding(cluster, "BGPPeer to-1 expects AS 65000", "node-1 is in AS 64512")
+
+    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"key": "word"}}
+    await cluster.apply({**secret, "metadata": {"name": "bgp", "namespace": "kube-system"}})
+    present, absent = ({"secretKeyRef": {"name": name, "key": "key"}} for name in ("bgp", "gone"))
+    first = {"node": "node-1", "peerIP": "172.17.4.201"}
+    await apply("BGPPeer", "to-0", **first, asNumber=64512, password=present)
+    await apply("BGPPeer", "to-1", **second, asNumber=64512, password=absent)
+    await only_finding(cluster, "no Secret kube-system/gone")
 
 
 @pytest.mark.podwire(time="virtual", network="gossip")

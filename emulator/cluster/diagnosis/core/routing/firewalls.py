@@ -36,10 +36,13 @@ _CHAIN: Final = re.compile(r"(?:-t (\w+) )?-[AP] (\S+)")
 
 
 def blocking_firewalls(evidence: Evidence) -> Iterator[Obstacle]:
-    """Yield an obstacle for each group of a node's rules that block the same traffic."""
+    """Yield an obstacle for each group of related rules; nodes with equal rules share it."""
+    alike: dict[str, tuple[list[str], list[Blocked]]] = {}
     for name, node in evidence.nodes.items():
         for group in _related(node["blocked"]):
-            yield _obstacle(evidence, name, group)
+            alike.setdefault(repr(group), ([], group))[0].append(name)
+    for names, group in alike.values():
+        yield _obstacle(evidence, names, group)
 
 
 def _related(blocked: Sequence[Blocked]) -> list[list[Blocked]]:
@@ -56,12 +59,13 @@ def _related(blocked: Sequence[Blocked]) -> list[list[Blocked]]:
     return groups
 
 
-def _obstacle(evidence: Evidence, name: str, group: list[Blocked]) -> Obstacle:
+def _obstacle(evidence: Evidence, names: Sequence[str], group: list[Blocked]) -> Obstacle:
+    name = names[0]
     group = sorted(group, key=lambda each: list(_EFFECTS).index(each["affects"]))
     purposes = list(dict.fromkeys(each["purpose"] for each in group))
     traffic = [_traffic([each for each in group if each["purpose"] == p]) for p in purposes]
     shown = traffic if len(traffic) < MAX_NAMES else [traffic[0], "other traffic"]
-    peers = {peer for each in group for peer in _peers(evidence, name, each)}
+    peers = {peer for each in group for peer in _peers(evidence, each)}
     is_general = any(not each["peers"] for each in group if each["purpose"] == purposes[0])
     others = "other nodes" if is_general else listed(peers)
     consequence = _EFFECTS[group[0]["affects"]][1].format(peers=others)
@@ -70,11 +74,11 @@ def _obstacle(evidence: Evidence, name: str, group: list[Blocked]) -> Obstacle:
         for each in evidence.nodes[name]["sessions"]
         if not each["up"] and each["protocol"].lower() in purposes[0].lower()
     ]
-    if failed and group[0]["affects"] == "routes":
+    if failed and group[0]["affects"] == "routes" and purposes[0] != ETCD:
         lost = listed({each["peer"] or each["address"] for each in failed})
         consequence = (
             f"its {failed[0]['protocol']} session{'s' if failed[1:] else ''} with {lost} "
-            f"{'are' if failed[1:] else 'is'} down and routes to pods are withdrawn"
+            f"{'are' if failed[1:] else 'is'} down and no routes are exchanged"
         )
     rules = list(dict.fromkeys(each["rule"] for each in group))
     verb = "rejects" if all("-j REJECT" in rule for rule in rules) else "drops"
@@ -82,12 +86,17 @@ def _obstacle(evidence: Evidence, name: str, group: list[Blocked]) -> Obstacle:
     is_policy = all("-P " in rule[:13] for rule in rules)
     where = f"by the policy of {places}" if is_policy else f"in {places}"
     action = f"Remove the rule{'s' if rules[1:] else ''}"
+    if is_policy:
+        action = "Accept this traffic, or change the policy"
+    firewall = f"{name}'s firewall"
+    if names[1:]:
+        firewall, action = f"On {listed(names)}, the firewall", f"{action} on each node, as in"
+        consequence = _EFFECTS[group[0]["affects"]][1].format(peers=others)
     finding = Finding(
         "firewall-drop",
         Depth.FIREWALL,
-        f"{name}'s firewall {verb} {in_order(shown)} {where}, so {consequence}.",
-        f"{'Accept this traffic, or change the policy' if is_policy else action}: "
-        + on_node(name, (each["repair"] for each in group)),
+        f"{firewall} {verb} {in_order(shown)} {where}, so {consequence}.",
+        f"{action}: {on_node(name, (each['repair'] for each in group))}",
         Subject("Machine", name),
         () if shown is traffic else tuple(f"It also blocks {each}." for each in traffic[1:]),
         name,
@@ -96,15 +105,15 @@ def _obstacle(evidence: Evidence, name: str, group: list[Blocked]) -> Obstacle:
     breaks = Breaks.NOTHING
     for each in group:
         breaks |= _EFFECTS[each["affects"]][0]
-    return Obstacle(finding, breaks, frozenset([name]), frozenset(peers))
+    return Obstacle(finding, breaks, frozenset(names), frozenset(peers))
 
 
-def _peers(evidence: Evidence, name: str, blocked: Blocked) -> Sequence[str]:
+def _peers(evidence: Evidence, blocked: Blocked) -> Sequence[str]:
     if blocked["affects"] in ("api", "kubelet"):
         return [API_SERVER]
     if blocked["purpose"] == ETCD:
         return [ETCD]
-    return blocked["peers"] or [*(evidence.nodes.keys() - {name})]
+    return blocked["peers"] or [*evidence.nodes]
 
 
 def _traffic(group: Sequence[Blocked]) -> str:

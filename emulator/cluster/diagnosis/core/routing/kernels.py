@@ -57,12 +57,21 @@ def mismatches(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstac
         groups: dict[tuple[str, str], list[Mismatch]] = {}
         for each in node["mismatches"]:
             root = next((root for root in own if _explains(root, name, each)), None)
+            if root is not None and each["daemon"] == "node":
+                continue  # the obstacle itself
             if root is not None:
                 root.add_effects([f"{_describe(name, each)}."])
             else:
                 subject = "" if each["peer"] or each["kind"] == "rules" else each["subject"]
                 groups.setdefault((each["aspect"] or each["kind"], subject), []).append(each)
-        yield from (_obstacle(evidence, name, group) for group in groups.values())
+        # A new MAC address flushes a device's neighbors.
+        changed = next((group for key, group in groups.items() if key[0] == "mac"), None)
+        found = None if changed is None else _obstacle(evidence, name, changed)
+        for (kind, _), group in groups.items():
+            if found is not None and kind == "neighbour":
+                found.add_effects(f"{_describe(name, each)}." for each in group)
+            else:
+                yield found if found and group is changed else _obstacle(evidence, name, group)
 
 
 def _explains(root: Obstacle, name: str, mismatch: Mismatch) -> bool:

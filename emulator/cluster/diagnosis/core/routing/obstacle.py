@@ -76,8 +76,7 @@ def in_order(parts: Iterable[str]) -> str:
 
 def on_node(node: str, commands: Iterable[str]) -> str:
     """Return a command line for the host that runs commands on a node."""
-    lines = (f"sh -c '{each}'" if ";" in each or "&&" in each else each for each in commands)
-    return " && ".join(f"podwire exec {node} -- {each}" for each in dict.fromkeys(lines))
+    return " && ".join(f"podwire exec {node} -- {each}" for each in dict.fromkeys(commands))
 
 
 def sides(pairs: Iterable[tuple[str, str]]) -> Iterator[tuple[frozenset[str], frozenset[str]]]:

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.obstacle import (
+    API_SERVER,
+    ETCD,
     Breaks,
     Obstacle,
     listed,
@@ -42,7 +44,7 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
         ]
         by_root: dict[int, list[tuple[str, str]]] = {}
         for pair in sessions:
-            found = (at for at, root in enumerate(candidates) if root.separates(*pair))
+            found = (at for at, root in enumerate(candidates) if _explains(root, *pair))
             by_root.setdefault(next(found, -1), []).append(pair)
         for at, pairs in by_root.items():
             if at >= 0:
@@ -65,7 +67,16 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
             yield Obstacle(finding, breaks, near, far)
 
 
+def _explains(root: Obstacle, node: str, peer: str) -> bool:
+    # A wrong setting can name an address that no machine has.
+    is_setting = root.finding.depth is Depth.CONFIGURATION
+    return root.separates(node, peer) or (is_setting and f"address {peer} " in root.finding.cause)
+
+
 def _down(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:
+    if protocol in _SERVERS:
+        nodes, server = (near | far) - {API_SERVER, ETCD}, protocol.replace("API", "the API server")
+        return f"{listed(nodes or near)} cannot reach {server}"
     if len(near) == len(far) == 1:
         return f"The {protocol} session between {listed(near | far)} is down"
     return f"The {protocol} sessions of {listed(near)} with {listed(far, 'peers')} are down"
