@@ -195,6 +195,10 @@ async def test_wrong_bgp_peers(podwire_cluster: Cluster) -> None:
     first = {"node": "node-1", "peerIP": "172.17.4.201"}
     await apply("BGPPeer", "to-0", **first, asNumber=64512, password=present)
     await apply("BGPPeer", "to-1", **second, asNumber=64512, password=absent)
+    # Simulated sockets have no MD5 signatures, so the session works until it is shut down.
+    assert await cluster.diagnose() == []
+    await sh(cluster, "node-1", "birdc disable Node_172_17_4_201")
+    await asyncio.sleep(1)
     await only_finding(cluster, "no Secret kube-system/gone")
 
 
