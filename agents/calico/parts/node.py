@@ -298,12 +298,14 @@ class CalicoNetwork(NodeNetwork):
 
     def wants(self) -> Sequence[Wants]:
         """Those of felix and bird."""
-        from podwire.agents.calico.parts.wants import felix_wants
+        from podwire.agents.calico.parts.wants import felix_wants, name_peers
 
+        bird = self._bird.wants()
+        name_peers(bird.sessions, self._config, self._mirror.items)
         programmed = None if self._dataplane is None else self._dataplane.programmed
         if programmed is None:
-            return [self._bird.wants()]
-        return [felix_wants(programmed, self._machine.kernel.root.devices), self._bird.wants()]
+            return [bird]
+        return [felix_wants(programmed, self._machine.kernel.root.devices), bird]
 
     def peers_changed(self, up: list[UnderlayEntry], gone: list[UnderlayEntry]) -> None:
         """See ``NodeBird.peers_changed``."""

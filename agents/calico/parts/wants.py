@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from podwire.agents.bird.core.net import Afi, Net
 from podwire.agents.bird.core.snapshot import peer_state
 from podwire.agents.bird.netlink import namespace_route
 from podwire.agents.calico.felix.core.model import INTERFACE_PREFIX, VXLAN_DEVICE
 from podwire.agents.calico.felix.core.tables import appended_lines
+from podwire.agents.calico.resources.kinds import resource_key
 from podwire.emulator.host.control.wants import (
     FORWARDING,
     WantedChain,
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from podwire.agents.bird.ctl.core.show_daemon import BfdRow
     from podwire.agents.calico.felix.core.apply import Programmed
     from podwire.agents.calico.felix.core.chains import TableRules
+    from podwire.agents.node.config import NodeConfig
     from podwire.emulator.host.control.node_state import Session
 
 
@@ -87,6 +89,19 @@ def bird_sessions(peers: Iterable[Peer], bfd: Iterable[BfdRow], now: float) -> l
     found = [_bgp_session(peer, now) for peer in peers if not peer.config.disabled]
     found += [session(BIRD, "BFD", row.neighbor, row.state, up=row.state == "Up") for row in bfd]
     return found
+
+
+def name_peers(sessions: Iterable[Session], config: NodeConfig, items: Mapping[str, Any]) -> None:
+    """Name the peers of failed sessions by Calico's Nodes, whose addresses may be wrong."""
+    down = {each["address"]: each for each in sessions if not each["up"]}
+    for node in config.nodes if down else ():
+        name = node.name if config.kubernetes_name == config.name else node.ip
+        item = items.get(resource_key("Node", name))
+        if item is not None and isinstance(item.value, dict):
+            bgp = (item.value.get("spec") or {}).get("bgp") or {}
+            address = str(bgp.get("ipv4Address", "")).partition("/")[0]
+            if address in down and address != node.ip:
+                down[address]["peer"] = node.name
 
 
 def _bgp_session(peer: Peer, now: float) -> Session:
