@@ -18,6 +18,7 @@ from podwire.exports import lazy
 if TYPE_CHECKING:
     from podwire.emulator.base.errors import PodwireError, UsageError
     from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+    from podwire.emulator.cluster.diagnosis.core.matrix import Matrix
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.client.errors import ApiError
     from podwire.emulator.net.addr import Addr, Prefix
@@ -92,6 +93,7 @@ __all__ = [
     "MachineChanged",
     "MachineRemoved",
     "Manifest",
+    "Matrix",
     "Message",
     "NotSimulatedError",
     "Object",
@@ -118,6 +120,7 @@ __all__ = [
 _SOURCES = {
     "emulator.base.errors": "PodwireError UsageError",
     "emulator.cluster.diagnosis.core.finding": "Depth Finding Subject",
+    "emulator.cluster.diagnosis.core.matrix": "Matrix",
     "emulator.kube.apimachinery.objects": "Object",
     "emulator.kube.client.errors": "ApiError",
     "emulator.net.addr": "Addr Prefix",

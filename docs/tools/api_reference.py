@@ -38,6 +38,7 @@ RESULTS: Final = (
     observed.Completed,
     observed.Trace,
     observed.Hop,
+    podwire.Matrix,
     podwire.Finding,
     podwire.Depth,
     podwire.Subject,

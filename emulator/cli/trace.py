@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import math
+from dataclasses import asdict
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.cli.running_cluster import add_name_option, fetch_status, run_async
 from podwire.emulator.cluster.client.faults import injector_of
+from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
 from podwire.emulator.cluster.diagnosis.tracing import trace
 from podwire.emulator.kube.client.config import KubeConfig
@@ -50,12 +52,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-v", "--verbose", action="store_true", help="show every step, rule and packet field"
     )
     parser.add_argument(
+        "--matrix",
+        action="store_true",
+        help="probe the namespace's Services and pods from each of its pods; takes no FROM or TO",
+    )
+    parser.add_argument(
+        "--nodes", action="store_true", help="with --matrix, probe between the nodes and clients"
+    )
+    parser.add_argument(
         "source",
+        nargs="?",
         metavar="FROM",
         help="the node, client, pod or deployment/NAME that sends the probe",
     )
     parser.add_argument(
         "target",
+        nargs="?",
         metavar="TO[:PORT]",
         help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, another DNS "
         "name, deployment/NAME, ingress/NAME, an http or https URL, a node, a client, or etcd;"
@@ -67,13 +79,31 @@ def run(args: argparse.Namespace) -> int:
     return run_async(_run(args))
 
 
+def _check_form(args: argparse.Namespace) -> None:
+    if not args.matrix:
+        if args.nodes:
+            raise UsageError("--nodes requires --matrix")
+        if args.target is None:
+            raise UsageError("FROM and TO are required, as in 'podwire trace client web:80'")
+    elif args.source is not None or args.udp or args.insecure or args.verbose:
+        raise UsageError("--matrix cannot be combined with FROM, TO, --udp, --insecure or -v")
+
+
 async def _run(args: argparse.Namespace) -> int:
     if args.timeout is not None and not 0 < args.timeout < math.inf:
         raise UsageError(f"--timeout must be a positive number of seconds, got {args.timeout:g}")
+    _check_form(args)
+    is_json = args.output == "json"
     status = await fetch_status(args)
     async with RestClient(
         KubeConfig.from_file(status["kubeconfig"]), user_agent="podwire-trace"
     ) as api:
+        if args.matrix:
+            matrix = await trace_matrix(
+                api, status, namespace=args.namespace, nodes=args.nodes, timeout_s=args.timeout
+            )
+            print(json.dumps({**asdict(matrix), "ok": matrix.ok}, indent=2) if is_json else matrix)
+            return 0 if matrix.ok else 1
         traced = await trace(
             api,
             status,
@@ -85,6 +115,5 @@ async def _run(args: argparse.Namespace) -> int:
             timeout_s=args.timeout,
             insecure=args.insecure,
         )
-    is_json = args.output == "json"
     print(json.dumps(traced.to_json(), indent=2) if is_json else traced.text(verbose=args.verbose))
     return 0 if traced.delivered else 1

@@ -7,6 +7,7 @@ import warnings
 from typing import TYPE_CHECKING
 
 from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.settling import settled_findings
 from podwire.emulator.cluster.faults.injector import check_impairment, ineffective_setting
 from podwire.emulator.net.faults import CRASH, HANG, POWEROFF, SLOW, Impairment
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.cluster.diagnosis.core.matrix import Matrix
     from podwire.emulator.cluster.faults.injector import Injector
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.testing.observed import CapturedPacket
@@ -55,6 +57,19 @@ class ClusterFaults(ClusterObjects):
         with python_remedies():
             traced = await self._machines.trace(api, namespace, source, target, udp, insecure)
             return Trace.of(traced)
+
+    async def trace_matrix(self, *, namespace: str = "default", nodes: bool = False) -> Matrix:
+        """Return who can reach whom, like ``podwire trace --matrix``.
+
+        Each running pod of ``namespace`` probes its Services and pods.  With ``nodes=True``, the
+        nodes and clients ping each other instead.  Raises ``UsageError`` if no pod is running.
+        """
+        api, machines = self._api.client, self._machines
+        status = await machines.status()
+        with python_remedies():
+            return await trace_matrix(
+                api, status, namespace=namespace, nodes=nodes, transport=machines.transport
+            )
 
     async def diagnose(self) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from podwire.emulator.cluster.diagnosis.core.finding import Finding
+    from podwire.emulator.cluster.diagnosis.core.matrix import Matrix
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
     from podwire.emulator.net.topology import Topology
@@ -303,6 +304,10 @@ class SyncCluster:
         return self._do(
             self._cluster.trace(source, target, udp=udp, namespace=namespace, insecure=insecure)
         )
+
+    def trace_matrix(self, *, namespace: str = "default", nodes: bool = False) -> Matrix:
+        """Return who can reach whom; see ``Cluster.trace_matrix``."""
+        return self._do(self._cluster.trace_matrix(namespace=namespace, nodes=nodes))
 
     def diagnose(self) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first; see ``Cluster.diagnose``."""

@@ -86,7 +86,7 @@ async def test_targets_names_and_endpoints(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual")
-async def test_size_loss_and_latency(podwire_cluster: Cluster) -> None:
+async def test_loss_latency_size_and_the_matrix(podwire_cluster: Cluster) -> None:
     cluster, clock = podwire_cluster, asyncio.get_running_loop().time
     await set_scene(cluster)
 
@@ -108,6 +108,16 @@ async def test_size_loss_and_latency(podwire_cluster: Cluster) -> None:
         began = clock()
         await failing(cluster, "client", "w1:80")
         assert clock() - began < 2
+
+    assert (await cluster.trace_matrix()).ok
+    async with cluster.cut("node-0", "node-1"):
+        pods, nodes = await cluster.trace_matrix(), await cluster.trace_matrix(nodes=True)
+    assert pods.results == {
+        "client": {"service/web:80": "timeout", "pod/client": "ok", "pod/w1:80": "timeout"},
+        "w1": {"service/web:80": "ok", "pod/client": "timeout", "pod/w1:80": "ok"},
+    }
+    assert str(pods).splitlines()[1].split() == ["client", "✗", "✓", "✗"]
+    assert [each == "ok" for each in nodes.results["node-0"].values()] == [True, False, True]
 
     # row-63
     await sh(cluster, "node-1", "iptables -I OUTPUT -p icmp -j DROP")

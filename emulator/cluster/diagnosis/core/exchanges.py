@@ -58,7 +58,7 @@ def probed(
             break
         if step["header"]["protocol"] == probe["kind"]:
             endpoint = step["header"]["dst"], step["header"]["dport"] if probe["port"] else 0
-    result, text = _result(outcome), outcome["text"]
+    result, text = result_of(outcome), outcome["text"]
     if result == "no-reply" and purpose == "lookup":
         result, text = "timeout", "no response to the DNS query"
     elif result == "no-reply" and arrival(steps) is None:
@@ -77,7 +77,8 @@ def probed(
     return Probed(probe, exchange, outcome["answered"])
 
 
-def _result(outcome: ProbeOutcome) -> Result:
+def result_of(outcome: ProbeOutcome) -> Result:
+    """Classify the outcome of a probe."""
     text = outcome["text"]
     if outcome["ok"]:
         return "ok" if outcome["answered"] else "no-reply"

@@ -1,0 +1,112 @@
+"""``podwire trace --matrix``: probes between all pods of a namespace, or between all nodes."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.status import check_node, machines_of
+from podwire.emulator.cluster.diagnosis.core.exchanges import result_of
+from podwire.emulator.cluster.diagnosis.core.matrix import (
+    Column,
+    Matrix,
+    columns,
+    is_running,
+    verdict,
+)
+from podwire.emulator.cluster.diagnosis.targets import Targets
+from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.transport import UNIX_SOCKETS
+from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
+from podwire.emulator.net.faults import ProcessFault
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from podwire.emulator.host.control.supervisor_messages import ClusterStatus, ComponentStatus
+    from podwire.emulator.host.control.transport import Connector
+    from podwire.emulator.kube.client.rest import RestClient
+
+MAX_SOURCES: Final = 32
+MAX_TARGETS: Final = 64
+# Sources that probe at the same time; with MAX_TARGETS, this bounds a node's planned pings.
+MAX_PARALLEL: Final = 8
+# Long enough for a retransmitted SYN on a slow link; all probes of a source wait together.
+TIMEOUT_S: Final = 3.0
+
+
+async def trace_matrix(
+    api: RestClient,
+    status: ClusterStatus,
+    *,
+    namespace: str = "default",
+    nodes: bool = False,
+    timeout_s: float | None = None,
+    transport: Connector = UNIX_SOCKETS,
+) -> Matrix:
+    """Probe the Services and pods of a namespace from its pods, or the machines from each other."""
+    machines = {each["name"]: each for each in machines_of(status)}
+    notes = []
+    if nodes:
+        sources = [(name, name, each["ip"]) for name, each in machines.items()]
+        targets = [Column(name, (ip,), 0) for name, _, ip in sources]
+    else:
+        if fault := status["controlplane"].get("fault"):
+            why = ProcessFault(fault, "controlplane").with_remedy()
+            raise PodwireError(f"only nodes can be traced: {why}")
+        services, slices, listed = await asyncio.gather(
+            *(api.list(each, namespace) for each in (SERVICES, ENDPOINTSLICES, PODS))
+        )
+        pods = [each for each in listed.items if is_running(each)]
+        if not pods:
+            raise UsageError(f"namespace {namespace!r} has no running pods")
+        if idle := len(listed.items) - len(pods):
+            notes.append(f"pods that are not running are omitted: {idle}")
+        machine = Targets(api, status, namespace).machine
+        sources = [
+            (pod["metadata"]["name"], machine(pod["spec"]["nodeName"]), pod["status"]["podIP"])
+            for pod in pods
+        ]
+        targets = list(columns(services.items, slices.items, pods))
+    for what, count, limit in (
+        ("sources", len(sources), MAX_SOURCES),
+        ("targets", len(targets), MAX_TARGETS),
+    ):
+        if count > limit:
+            notes.append(f"only the first {limit} of {count} {what} were probed")
+    sources, targets = sources[:MAX_SOURCES], targets[:MAX_TARGETS]
+    turns = asyncio.Semaphore(MAX_PARALLEL)
+
+    async def row(name: str, node: str, ip: str) -> dict[str, str]:
+        try:
+            if node not in machines:
+                raise PodwireError(f"{node} is not a machine of this cluster")
+            async with turns:
+                return await _row(machines[node], ip, targets, timeout_s or TIMEOUT_S, transport)
+        except PodwireError as error:
+            notes.append(f"{name} sent nothing: {error}")
+            return {each.label: "not-sent" for each in targets}
+
+    rows = await asyncio.gather(*(row(*each) for each in sources))
+    names = tuple(name for name, _, _ in sources)
+    labels = tuple(each.label for each in targets)
+    return Matrix(names, labels, dict(zip(names, rows, strict=True)), tuple(notes))
+
+
+async def _row(
+    machine: ComponentStatus,
+    ip: str,
+    targets: Sequence[Column],
+    timeout_s: float,
+    transport: Connector,
+) -> dict[str, str]:
+    await check_node(machine, transport)
+    async with NodeClient(machine["control"], transport) as node:
+        plans = [
+            await node.probe_plan(ip, address, each.port)
+            for each in targets
+            for address in each.addresses
+        ]
+        results = map(result_of, await node.probe_all(plans, timeout_s))
+    return {each.label: verdict([next(results) for _ in each.addresses]) for each in targets}
