@@ -59,20 +59,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--nodes", action="store_true", help="with --matrix, probe between the nodes and clients"
     )
-    parser.add_argument(
+    source = parser.add_argument(
         "source",
-        nargs="?",
         metavar="FROM",
         help="the node, client, pod or deployment/NAME that sends the probe",
     )
-    parser.add_argument(
+    target = parser.add_argument(
         "target",
-        nargs="?",
         metavar="TO[:PORT]",
         help="the destination: an IP address, a pod, SERVICE or SERVICE.NAMESPACE, another DNS "
         "name, deployment/NAME, ingress/NAME, an http or https URL, a node, a client, or etcd;"
         " without a port, the probe is a ping",
     )
+    # With nargs="?", argparse would reject an option between the two.
+    source.required = target.required = False
 
 
 def run(args: argparse.Namespace) -> int:

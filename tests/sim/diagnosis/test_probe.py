@@ -112,11 +112,9 @@ async def test_loss_latency_size_and_the_matrix(podwire_cluster: Cluster) -> Non
     assert (await cluster.trace_matrix()).ok
     async with cluster.cut("node-0", "node-1"):
         pods, nodes = await cluster.trace_matrix(), await cluster.trace_matrix(nodes=True)
-    assert pods.results == {
-        "client": {"service/web:80": "timeout", "pod/client": "ok", "pod/w1:80": "timeout"},
-        "w1": {"service/web:80": "ok", "pod/client": "timeout", "pod/w1:80": "ok"},
-    }
-    assert str(pods).splitlines()[1].split() == ["client", "✗", "✓", "✗"]
+    assert pods.targets == ("service/kubernetes:443", "service/web:80", "pod/client", "pod/w1:80")
+    assert [*pods.results["w1"].values()] == ["ok", "ok", "timeout", "ok"]
+    assert str(pods).splitlines()[1].split() == ["client", "✓", "✗", "✓", "✗"]
     assert [each == "ok" for each in nodes.results["node-0"].values()] == [True, False, True]
 
     # row-63

@@ -92,7 +92,9 @@ def summarize(probes: Sequence[Probed]) -> Summary:
     by_endpoint: dict[tuple[str, str], list[Probed]] = {}
     for each in probes:
         by_endpoint.setdefault((each.exchange.address, each.exchange.endpoint), []).append(each)
-    chosen, sent, lost = [], 0, []
+    chosen: list[Probed] = []
+    lost: list[Probed] = []
+    sent = 0
     for (address, endpoint), group in by_endpoint.items():
         passed = [each for each in group if not each.exchange.failed]
         rejected = [each for each in group if each.exchange.failed and each.answered]
