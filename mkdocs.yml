@@ -77,6 +77,7 @@ nav:
       - clients.md
       - real-programs.md
       - tutorials.md
+      - diagnosis.md
       - troubleshooting.md
   - Reference:
       - cli.md
