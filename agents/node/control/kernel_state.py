@@ -34,6 +34,9 @@ def namespace_state(ns: NetNs) -> NamespaceState:
         ],
         "listeners": _listeners(ns),
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
+        "sysctls": dict(ns.sysctl),
+        "conntrack_count": len(ns.netfilter.conntrack),
+        "conntrack_max": ns.netfilter.conntrack.limit,
     }
 
 
@@ -47,6 +50,9 @@ def brief_state(ns: NetNs) -> NamespaceState:
         "fdb": [],
         "listeners": [],
         "drops": {str(reason): counter.packets for reason, counter in ns.drops.items()},
+        "sysctls": dict(ns.sysctl),
+        "conntrack_count": len(ns.netfilter.conntrack),
+        "conntrack_max": ns.netfilter.conntrack.limit,
     }
 
 
@@ -65,6 +71,9 @@ def _devices(ns: NetNs) -> list[Device]:
             "addresses": addresses.get(link.name, []),
             "master": link.master,
             "hairpin": link.hairpin,
+            "index": link.index,
+            "peer_index": link.link_index,
+            "qdisc_effect": _qdisc_effect(ns, link.name),
             "vni": link.vni,
             "port": link.port,
             "rx_packets": link.rx_packets,
@@ -76,6 +85,14 @@ def _devices(ns: NetNs) -> list[Device]:
         }
         for link in ns.links()
     ]
+
+
+def _qdisc_effect(ns: NetNs, device: str) -> str:
+    queue = ns.devices[device].queue
+    if queue is None or queue.qdisc is None:
+        return ""
+    impairment = queue.qdisc.link.impairment
+    return "loses all packets" if impairment.loss == 100 else impairment.describe()
 
 
 def _routes(ns: NetNs) -> list[Route]:

@@ -18,6 +18,11 @@ class Device(TypedDict):
     # The bridge of which it is a port, or "".
     master: str
     hairpin: bool
+    # Its interface index, and that of a veth's other end.
+    index: int
+    peer_index: int
+    # What a qdisc that ``tc`` added does to packets, such as "loses 30 % of packets", or "".
+    qdisc_effect: str
     # The VNI and UDP port of a VXLAN device; 0 for others.
     vni: int
     port: int
@@ -83,6 +88,11 @@ class NamespaceState(TypedDict):
     listeners: list[Listener]
     # The number of dropped packets, by ``DropReason``.
     drops: dict[str, int]
+    # The numeric sysctls that have been set.
+    sysctls: dict[str, int]
+    # The number of conntrack entries, and its limit.
+    conntrack_count: int
+    conntrack_max: int
 
 
 class Session(TypedDict):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.cluster.diagnosis.core.datapath.checks import check_kernels
+from podwire.emulator.cluster.diagnosis.core.datapath.explain import explain_loss
 from podwire.emulator.cluster.diagnosis.core.dns.clients import check_clients
 from podwire.emulator.cluster.diagnosis.core.dns.lookups import explain_lookup
 from podwire.emulator.cluster.diagnosis.core.dns.names import check_aliases
@@ -38,6 +40,7 @@ EXPLAINERS: Final[tuple[Callable[[Attempt, Evidence], Finding | None], ...]] = (
     explain_drop,
     explain_services,
     explain_not_blocked,
+    explain_loss,
 )
 
 # Each returns the problems of its layer, without a probe; ``diagnose`` adds those of routing.
@@ -47,6 +50,7 @@ CHECKS: Final[tuple[Callable[[Evidence], Iterable[Finding]], ...]] = (
     check_aliases,
     check_services,
     check_policies,
+    check_kernels,
 )
 
 

@@ -33,7 +33,7 @@ class Journey(NamedTuple):
 def journey_of(exchange: Exchange) -> Journey:
     """Return the way of an exchange's packets."""
     # Nodes that an earlier release started report only text.
-    steps = _without_bystanders([step for step in exchange.steps if "event" in step])
+    steps = _without_bystanders([step for step in exchange.steps if step.get("event")])
     errors = _distinct([step for step in steps if step["direction"] == "error"])
     steps = _distinct([step for step in steps if step["direction"] != "error"])
     drop = next((step for step in steps if step["event"] == "drop"), None)
@@ -45,22 +45,29 @@ def journey_of(exchange: Exchange) -> Journey:
         is_reset = drop["direction"] == "request"
         kept = steps[: steps.index(drop) + 1] + (answers if is_reset else [])
         return Journey(tuple(kept), tuple(errors), drop)
-    last = steps[-1]
+    last = next((step for step in reversed(steps) if step["direction"] == "reply"), steps[-1])
     return Journey(tuple(steps), tuple(errors), None if last["event"] == "deliver" else last)
 
 
 def _distinct(steps: Sequence[Step]) -> list[Step]:
-    """Keep the first of the steps that retransmissions repeat."""
-    first: dict[object, Step] = {}
+    """Omit the steps that retransmissions repeat, and the rules that lead to them."""
+    seen: set[object] = set()
+    kept: list[Step] = []
+    rules: list[Step] = []
     for step in steps:
+        if step["event"] in ("rule", "conntrack"):
+            rules.append(step)
+            continue
         header, outer = step["header"], step["outer"]
         # An ARP entry changes its state, and a queue its delay, between transmissions.
         what = bool(step["mac"]) if step["event"] in ("neigh", "queue") else step["detail"]
-        if step["event"] == "conntrack":
-            what = ""
         ends = (*header.values(), outer and (outer["src"], outer["dst"]))
-        first.setdefault((*place_of(step), step["event"], step["device"], what, ends), step)
-    return [*first.values()]
+        key = (*place_of(step), step["event"], step["device"], what, ends)
+        if key not in seen:
+            seen.add(key)
+            kept += [*rules, step]
+        rules = []
+    return kept
 
 
 def _without_bystanders(steps: Sequence[Step]) -> list[Step]:

@@ -233,7 +233,8 @@ class _Builder:
             summary = f"{packet} from {first['node']}: {self._loss(end)[1]}"
             self._add("reply", summary, end, dropped=True)
         else:
-            summary = f"{packet} returns ({machines}) from {source_of(last['header'])}"
+            way = f" ({machines})" if "→" in machines else ""
+            summary = f"{packet} returns from {source_of(last['header'])}{way}"
             self._add("reply", summary, last)
 
     def _add_error(self, first: Step, last: Step) -> None:

@@ -1,0 +1,88 @@
+"""Finds the faults of kernels that need neither a probe nor a daemon's intentions."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.datapath import devices, links, routes, settings
+from podwire.emulator.cluster.diagnosis.core.datapath.places import is_in, is_node, places
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from podwire.emulator.cluster.diagnosis.core.datapath.places import Place
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+
+# The kinds and aspects of the mismatches by which a daemon reports the same fault.
+_MISMATCHES: Final = {
+    "not-forwarding": ("sysctl",),
+    "bridge-nf-call": ("sysctl",),
+    "hairpin-off": ("hairpin",),
+    "mtu": ("mtu",),
+    "device-down": ("down",),
+    "pod-detached": ("master",),
+    "bridge-missing": ("missing",),
+    "pod-route-missing": ("route",),
+    "stray-route": ("shadow",),
+}
+
+
+def check_kernels(evidence: Evidence) -> list[Finding]:
+    """Return the faults of devices, settings, routes and ARP entries in nodes and pods."""
+    mtus = devices.usual_mtus(evidence)
+    roots = (node["namespaces"][0] for node in evidence.nodes.values())
+    uses_hairpin = any(device["hairpin"] for root in roots for device in root["devices"])
+    found: list[Finding | None] = []
+    for place in places(evidence):
+        found += _of_any(place, evidence)
+        if place.is_machine:
+            found += _of_machine(place, mtus, evidence)
+        elif place.pod is not None and "deletionTimestamp" not in place.pod["metadata"]:
+            found.append(devices.detached(place, evidence))
+            found.append(devices.hairpin_off(place, evidence) if uses_hairpin else None)
+    found += (links.pod_link_finding(active) for active, _ in links.pod_links(evidence))
+    new = (each for each in found if each and not _is_reported(each, evidence))
+    return [*{each.cause: each for each in new}.values()]
+
+
+def _is_reported(finding: Finding, evidence: Evidence) -> bool:
+    """Whether a daemon's mismatch already describes a finding."""
+    kinds = _MISMATCHES.get(finding.kind, ())
+    return bool(kinds) and any(
+        (each["aspect"] or each["kind"]) in kinds
+        and (each["kind"] != "sysctl" or each["subject"].rpartition(".")[2] in finding.cause)
+        for each in evidence.nodes[finding.node]["mismatches"]
+    )
+
+
+def _of_any(place: Place, evidence: Evidence) -> Iterator[Finding | None]:
+    state = place.state
+    yield from (devices.qdisc(place, device) for device in state["devices"])
+    tunnels = {device["name"] for device in state["devices"] if device["kind"] == "vxlan"}
+    for entry in state["neighbours"]:
+        if entry["state"] == "PERMANENT" and entry["device"] not in tunnels:
+            yield devices.wrong_neighbour(place, entry, evidence)
+    if 0 < state["conntrack_max"] <= state["conntrack_count"]:
+        yield settings.conntrack_full(place)
+
+
+def _of_machine(
+    place: Place, mtus: Mapping[str, int], evidence: Evidence
+) -> Iterator[Finding | None]:
+    carriers = devices.carriers(place.state)
+    for device in carriers:
+        if device["mtu"] != mtus[device["name"]]:
+            yield devices.unequal_mtu(place, device, mtus[device["name"]])
+    if not is_node(evidence, place.node):
+        return
+    if any(device["kind"] == "veth" for device in place.state["devices"]):
+        yield from (settings.not_forwarding(place, device["name"]) for device in carriers)
+    yield settings.bridge_bypasses_rules(place)
+    for route in place.state["routes"]:
+        is_specific = route["dst"] != routes.DEFAULT and route["table"] == "main"
+        if is_specific and routes.may_be_stray(place, route, evidence):
+            pods = (each for each in evidence.pods_by_address if is_in(each, route["dst"]))
+            taken = (each for each in pods if routes.routes_to(place, each)[0] == route)
+            if address := next(taken, ""):
+                yield routes.stray(place, route, address, evidence)

@@ -1,0 +1,229 @@
+"""Follows a lost packet back from where it ended to the first thing on its way that is wrong."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.datapath import devices, drops, links, routes, tunnels
+from podwire.emulator.cluster.diagnosis.core.datapath.places import (
+    is_node,
+    machine_with,
+    place_at,
+    place_with,
+)
+from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding
+from podwire.emulator.cluster.diagnosis.core.journey import ROOT, journey_of, place_of
+from podwire.emulator.cluster.diagnosis.core.path import route_text
+from podwire.emulator.cluster.diagnosis.core.routing.reach import why_unreachable
+from podwire.emulator.host.control.node_state import Route
+from podwire.emulator.net.addr import Prefix
+from podwire.emulator.net.topology import NIC
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
+    from podwire.emulator.cluster.diagnosis.core.datapath.places import Place
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.diagnosis.core.journey import Journey
+    from podwire.emulator.host.control.node_messages import Step
+
+_REJECTING_ROUTES: Final = ("blackhole", "unreachable", "prohibited")
+# What follows this in the step of a packet that waits for ARP is the reason why no reply comes.
+_ARP_REASON: Final = "ARP reply, "
+
+
+def explain_loss(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Return the reason why a kernel or a link lost or delayed the packets of an attempt."""
+    exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
+    journeys = [journey_of(each) for each in exchanges]
+    for journey in journeys:
+        place = journey.end and place_at(evidence, *place_of(journey.end))
+        if journey.end and place:
+            loss = _Loss(journey, journey.end, place, evidence)
+            if found := next(filter(None, loss.candidates()), None):
+                return found
+    if any(each.result in ("refused", "tls-error", "http-error") for each in exchanges):
+        return None
+    if any(each.failed and not each.steps for each in exchanges):
+        return _unsent(attempt, evidence)
+    impaired = (_qdisc_on(j, evidence) or links.degraded(attempt, j, evidence) for j in journeys)
+    if found := next(filter(None, impaired), None):
+        return found
+    # A probe whose retransmission succeeded was lost all the same.
+    lost = (journey_of(replace(each, result="timeout")) for each in attempt.losses)
+    return next(filter(None, (_why_dropped(each, evidence) for each in lost)), None)
+
+
+def _why_dropped(journey: Journey, evidence: Evidence) -> Finding | None:
+    end = journey.end
+    place = place_at(evidence, *place_of(end)) if end else None
+    return drops.explain_drop(place, end, journey, evidence) if end and place else None
+
+
+def _unsent(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    """Explain a probe for which the client's kernel made no packet."""
+    place, address = place_with(evidence, attempt.client.ip), attempt.exchanges[-1].address
+    if place is None:
+        return None
+    nic, found = place.device(NIC), routes.routes_to(place, address)
+    if nic is not None and not nic["up"]:
+        return devices.down(place, NIC)
+    if not found:
+        return routes.missing(place, address, evidence, is_reply=False)
+    return routes.stray(place, found[0], address, evidence)
+
+
+def _qdisc_on(journey: Journey, evidence: Evidence) -> Finding | None:
+    """Return the first qdisc that impairs a journey."""
+    for step in journey.steps:
+        place = place_at(evidence, *place_of(step)) if step["event"] == "queue" else None
+        device = place.device(step["device"]) if place else None
+        if place and device and (found := devices.qdisc(place, device)):
+            return found
+    return None
+
+
+class _Loss:
+    """A request or reply that ended at ``place``, and the machine that it was for."""
+
+    def __init__(self, journey: Journey, end: Step, place: Place, evidence: Evidence) -> None:
+        self._journey, self._end, self._place, self._evidence = journey, end, place, evidence
+        steps = journey.going(end["direction"])
+        self._steps = steps[: steps.index(end) + 1]
+        # The last address is the one after translation.
+        self._address = end["header"]["dst"]
+        self._near = self._steps[0]["node"]
+        self._far = machine_with(evidence, self._address)
+
+    def candidates(self) -> Iterator[Finding | None]:
+        """Yield the possible causes, the most certain first."""
+        end, evidence = self._end, self._evidence
+        if end["reason"] == "no_socket" and end["direction"] == "request" and not end["outer"]:
+            return
+        yield drops.explain_drop(self._place, end, self._journey, evidence)
+        yield from self._stray_routes()
+        yield from self._wrong_neighbours()
+        sender = place_at(evidence, *place_of(self._steps[0]))
+        receiver = place_with(evidence, self._address)
+        has_left = any(s["event"] == "route" and s["netns"] == ROOT for s in self._steps)
+        if sender and not has_left:
+            yield devices.detached(sender, evidence)
+        if receiver and end["node"] == receiver.node:
+            yield devices.detached(receiver, evidence)
+            if end["reason"] == "fdb_miss" and sender == receiver:
+                yield devices.hairpin_off(receiver, evidence)
+        if end["reason"] == "no_route" and not self._place.is_machine:
+            yield self._missing(self._place, self._address)
+        if end["rule"] is not None:
+            return
+        yield self._between_machines()
+        yield from self._machines()
+        yield from self._missing_routes()
+        if receiver:
+            yield devices.detached(receiver, evidence)
+        yield self._unanswered_arp()
+
+    def _routed(self) -> Iterator[tuple[Place, Route, str]]:
+        """Yield each route that the packet or its tunnel took, and the address it was for."""
+        for step in self._steps:
+            place = place_at(self._evidence, *place_of(step))
+            address = (step["outer"] or step["header"])["dst"]
+            if place and step["route"] and step["route"]["type"] == "unicast":
+                yield place, Route(**step["route"]), address
+            elif place and step["reason"] in _REJECTING_ROUTES:
+                for route in place.state["routes"]:
+                    if step["detail"].endswith(f"{route['type']} {_short(route['dst'])}"):
+                        yield place, route, address
+
+    def _stray_routes(self) -> Iterator[Finding | None]:
+        for place, route, address in self._routed():
+            if machine_with(self._evidence, address) or route["type"] != "unicast":
+                yield routes.stray(place, route, address, self._evidence)
+
+    def _wrong_neighbours(self) -> Iterator[Finding | None]:
+        """Check the ARP entry that was used last; the packet got past the earlier ones."""
+        step = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
+        place = step and place_at(self._evidence, *place_of(step))
+        if step is None or place is None or not step["mac"]:
+            return
+        device = place.device(step["device"])
+        if device is not None and device["kind"] != "vxlan":
+            for entry in place.state["neighbours"]:
+                if (entry["ip"], entry["device"]) == (step["next_hop"], step["device"]):
+                    yield devices.wrong_neighbour(place, entry, self._evidence)
+
+    def _between_machines(self) -> Finding | None:
+        """Return what the daemons and machines report about the way, from its last machine."""
+        if not self._far:
+            return None
+        near = self._near if self._end["node"] == self._far else self._end["node"]
+        if near == self._far:
+            return None
+        found = why_unreachable(self._evidence, near, self._far)
+        if found and self._end["direction"] == "reply":
+            cause = _lowered(found.cause)
+            return replace(found, cause=f"The request arrives, but {cause}")
+        return found
+
+    def _machines(self) -> Iterator[Finding | None]:
+        """Check the devices of the two machines, and the tunnel between them."""
+        end, evidence = self._end, self._evidence
+        here, far = place_at(evidence, end["node"]), place_at(evidence, self._far)
+        device = self._place.device(end["device"])
+        if end["reason"] == "device_down" and device and not device["up"]:
+            yield devices.down(self._place, device["name"])
+        if _ARP_REASON in end["detail"]:
+            reason = end["detail"].partition(_ARP_REASON)[2]
+            yield drops.broken_link(self._place, reason, end, evidence)
+        if here is None or far is None or self._near == self._far:
+            return
+        if is_node(evidence, far.node):
+            yield tunnels.broken_tunnel(self._steps, far, evidence)
+        for machine in (here, far):
+            nic = machine.device(NIC)
+            if nic is not None and not nic["up"]:
+                yield devices.down(machine, NIC)
+
+    def _missing_routes(self) -> Iterator[Finding | None]:
+        evidence, far = self._evidence, place_at(self._evidence, self._far)
+        for place, route, address in self._routed():
+            if not place.is_machine or address not in evidence.pods_by_address or far is None:
+                continue
+            if route["dst"] == routes.DEFAULT and is_node(evidence, place.node):
+                yield tunnels.lost_device(place, far)
+                yield self._missing(place, address)
+            elif route["device"] == NIC and route["via"] and self._end["node"] == place.node:
+                router = evidence.topology.by_name.get(machine_with(evidence, route["via"]))
+                if router and router.kind == "gateway" and self._end["event"] == "transmit":
+                    yield routes.unencapsulated(place, route, address, evidence)
+        if self._end["reason"] == "no_route":
+            yield self._missing(self._place, (self._end["outer"] or self._end["header"])["dst"])
+
+    def _missing(self, place: Place, address: str) -> Finding:
+        is_reply = self._end["direction"] == "reply"
+        return routes.missing(place, address, self._evidence, is_reply=is_reply)
+
+    def _unanswered_arp(self) -> Finding | None:
+        """Explain a gateway that does not exist."""
+        asked = next((s for s in reversed(self._steps) if s["event"] == "neigh"), None)
+        taken = [each for each in self._routed() if asked and each[1]["via"] == asked["next_hop"]]
+        if asked is None or asked["mac"] or not taken:
+            return None
+        place, route, _ = taken[-1]
+        if machine_with(self._evidence, route["via"]) or route["dst"] == routes.DEFAULT:
+            return None
+        cause = f"{place}'s route '{route_text(route)}' leads to a gateway that no machine has"
+        remedy = f"Correct or remove it: {place.command(f'ip route del {route_text(route)}')}"
+        return place.finding("stray-route", Depth.KERNEL, cause, remedy)
+
+
+def _short(prefix: str) -> str:
+    return str(Prefix.parse(prefix))
+
+
+def _lowered(sentence: str) -> str:
+    """Return a sentence as a clause; names and abbreviations keep their capitals."""
+    first, space, rest = sentence.partition(" ")
+    return (first.lower() if first in ("The", "A", "An", "No", "Pod") else first) + space + rest

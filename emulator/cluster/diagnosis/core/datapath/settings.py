@@ -1,0 +1,56 @@
+"""Kernel settings with which a node loses packets."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.finding import Depth
+
+if TYPE_CHECKING:
+    from podwire.emulator.cluster.diagnosis.core.datapath.places import Place
+    from podwire.emulator.cluster.diagnosis.core.finding import Finding
+
+_FORWARD: Final = "net.ipv4.ip_forward"
+_BRIDGE_CALLS: Final = "net.bridge.bridge-nf-call-iptables"
+_CONNTRACK_MAX: Final = "net.netfilter.nf_conntrack_max"
+_AMPLE_CONNTRACK_MAX: Final = 131072
+
+
+def not_forwarding(place: Place, device: str) -> Finding | None:
+    """Describe a machine that does not forward what arrives on a device, or return None."""
+    sysctls, own = place.state["sysctls"], f"net.ipv4.conf.{device}.forwarding"
+    everywhere = sysctls.get(_FORWARD, 0)
+    if sysctls.get(own, everywhere):
+        return None
+    name, what = _FORWARD, "forwards no packets"
+    if everywhere:
+        name = f"net.ipv4.conf.{device.replace('.', '/')}.forwarding"
+        what = f"does not forward packets from {device}"
+    cause = f"{place} {what}, because {name} is 0, so its pods are cut off from other nodes"
+    remedy = f"Enable forwarding: {place.command(f'sysctl -w {name}=1')}"
+    return place.finding("not-forwarding", Depth.KERNEL, cause, remedy)
+
+
+def bridge_bypasses_rules(place: Place) -> Finding | None:
+    """Describe a node whose bridge does not undo a Service's translation, or return None."""
+    bridge = next((each["master"] for each in place.state["devices"] if each["master"]), "")
+    if not bridge or place.state["sysctls"].get(_BRIDGE_CALLS):
+        return None
+    cause = (
+        f"bridge-nf-call-iptables is 0 on {place}, so replies between its pods cross {bridge} "
+        "past iptables and keep the pod's address instead of the Service's"
+    )
+    remedy = f"Set it to 1: {place.command(f'sysctl -w {_BRIDGE_CALLS}=1')}"
+    return place.finding("bridge-nf-call", Depth.KERNEL, cause, remedy)
+
+
+def conntrack_full(place: Place) -> Finding:
+    """Describe a conntrack table that has reached its limit."""
+    limit = place.state["conntrack_max"]
+    cause = (
+        f"The conntrack table of {place} is full (nf_conntrack_max is {limit}), so it drops the "
+        "first packet of new connections"
+    )
+    larger = max(2 * limit, _AMPLE_CONNTRACK_MAX)
+    remedy = f"Raise the limit: podwire exec {place.node} -- sysctl -w {_CONNTRACK_MAX}={larger}"
+    return place.finding("conntrack-full", Depth.KERNEL, cause, remedy)
