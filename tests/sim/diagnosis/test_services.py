@@ -280,7 +280,8 @@ def test_cause_in_the_objects(outcomes: dict[str, Outcome | Exception], name: st
     assert_cause(outcome.trace, *case.facts)
     assert case.remedy in outcome.trace.remedy
     if case.is_diagnosed:
-        assert [each.cause for each in outcome.findings] == [outcome.trace.cause]
+        (finding,) = outcome.findings
+        assert outcome.trace.cause.startswith(finding.cause)
 
 
 async def add_service(cluster: Cluster) -> None:

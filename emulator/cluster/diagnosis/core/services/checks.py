@@ -22,6 +22,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     is_headless,
     ports_of,
     protocol_of,
+    punctuated,
     selected_pods,
     subject,
 )
@@ -46,7 +47,7 @@ def check(evidence: Evidence) -> list[Finding]:
     for each in _problems(evidence):
         if each is not None and each.kind not in _NOT_REPORTED:
             found.setdefault((each.kind, each.subject), each)
-    return [*found.values()]
+    return [*map(punctuated, found.values())]
 
 
 def _problems(evidence: Evidence) -> Iterator[Finding | None]:

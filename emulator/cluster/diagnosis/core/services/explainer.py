@@ -19,6 +19,7 @@ from podwire.emulator.cluster.diagnosis.core.services.objects import (
     label,
     ports_of,
     protocol_of,
+    punctuated,
 )
 from podwire.emulator.cluster.diagnosis.core.services.proxies import former_endpoint, not_translated
 
@@ -31,6 +32,11 @@ if TYPE_CHECKING:
 
 def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Return the cause of the first failure that this layer explains, or None."""
+    found = _first_cause(attempt, evidence)
+    return punctuated(found) if found else None
+
+
+def _first_cause(attempt: Attempt, evidence: Evidence) -> Finding | None:
     target = attempt.destination
     exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
     if not exchanges and target.kind == "Ingress":

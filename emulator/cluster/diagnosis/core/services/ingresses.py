@@ -13,6 +13,7 @@ from podwire.emulator.cluster.diagnosis.core.services.listeners import (
 )
 from podwire.emulator.cluster.diagnosis.core.services.objects import (
     endpoints_of,
+    external_addresses,
     kubectl,
     label,
     listed,
@@ -129,6 +130,12 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     for service in _controller_services(evidence):
         if found := why_no_endpoints(service, evidence) or pending_load_balancer(service, evidence):
             return replace(found, effects=(*found.effects, cause))
+        if not external_addresses(service):
+            cause += f": its controller's Service {label(service)} has no load balancer address"
+            remedy = "Set loadBalancerPool in the cluster file, or use that Service's node port"
+            return Finding(
+                "ingress-address", Depth.SERVICE, cause, remedy, subject("Ingress", ingress)
+            )
     return None
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -58,6 +59,13 @@ def similar(word: str, known: Iterable[str]) -> str:
     """Return the known word of which ``word`` may be a misspelling, or ""."""
     by_lower = {each.lower(): each for each in known}
     return next((by_lower[each] for each in get_close_matches(word.lower(), by_lower, n=1)), "")
+
+
+def punctuated(finding: Finding) -> Finding:
+    """End the sentences of a finding with periods, unless they end with a command to paste."""
+    has_command = ": " in finding.remedy
+    remedy = finding.remedy if has_command else f"{finding.remedy.removesuffix('.')}."
+    return replace(finding, cause=f"{finding.cause.removesuffix('.')}.", remedy=remedy)
 
 
 def subject(kind: str, obj: Object) -> Subject:

@@ -48,7 +48,7 @@ def not_translated(
         return None
     name, root = label(service), why_stale(evidence, node)
     if root:
-        verb = "still rejects" if is_rejected else "has no rule for"
+        verb = "rejects connections to" if is_rejected else "has no rule for"
         return _with_effect(root, f"{node} {verb} Service {name}")
     if is_rejected:
         return None
@@ -81,5 +81,5 @@ def _is_kube_proxys(rule: MatchedRule) -> bool:
 
 def _with_effect(root: Finding, effect: str) -> Finding:
     """Replace the general consequence in a cause with the specific one."""
-    cause = f"{root.cause.partition(', so ')[0]}, so {effect}"
+    cause = f"{root.cause.partition(', so ')[0].removesuffix('.')}, so {effect}"
     return replace(root, cause=cause, effects=(*root.effects, effect))
