@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.cluster.client.status import machines_of
+from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.host.control.node import NodeClient
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
@@ -27,8 +27,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import ObjectList, RestClient
 
-# A node or the API server counts as silent after this time, plus that for each machine.
-TIMEOUT_S: Final = 5.0
+# A node or the API server counts as silent after HANGING_AFTER_S, plus this for each machine.
 TIMEOUT_PER_MACHINE_S: Final = 0.05
 LOG_LINES: Final = 30
 LOG_TIMEOUT_S: Final = 2.0
@@ -55,7 +54,7 @@ async def gather(
 ) -> Evidence:
     """Read the cluster's state; components that do not respond are recorded as such."""
     machines = machines_of(status)
-    timeout_s = TIMEOUT_S + TIMEOUT_PER_MACHINE_S * len(machines)
+    timeout_s = HANGING_AFTER_S + TIMEOUT_PER_MACHINE_S * len(machines)
     (objects, api_error), states = await asyncio.gather(
         _objects(api, status, timeout_s),
         asyncio.gather(*(_inspect(each, transport, timeout_s) for each in machines)),

@@ -44,7 +44,7 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
         ]
         by_root: dict[int, list[tuple[str, str]]] = {}
         for pair in sessions:
-            found = (at for at, root in enumerate(candidates) if _explains(root, *pair))
+            found = (at for at, root in enumerate(candidates) if root.separates(*pair))
             by_root.setdefault(next(found, -1), []).append(pair)
         for at, pairs in by_root.items():
             if at >= 0:
@@ -65,12 +65,6 @@ def failed_sessions(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[O
                 peer=min(far) if len(far) == 1 else "",
             )
             yield Obstacle(finding, breaks, near, far)
-
-
-def _explains(root: Obstacle, node: str, peer: str) -> bool:
-    # A wrong setting can name an address that no machine has.
-    is_setting = root.finding.depth is Depth.CONFIGURATION
-    return root.separates(node, peer) or (is_setting and f"address {peer} " in root.finding.cause)
 
 
 def _down(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:
