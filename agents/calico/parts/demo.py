@@ -74,10 +74,10 @@ def _policy(demo: Demo, pods: Sequence[Any]) -> None:
     deadline = time.monotonic() + POLICY_WITHIN_S
     while True:
         out = demo.podwire("trace", "--name", demo.name, "client", target, check=False)
-        if "netfilter_drop" in out or time.monotonic() > deadline:
+        if "web-is-closed" in out or time.monotonic() > deadline:
             break
     print(f"  $ podwire trace client {target}")
-    shown = [line for line in out.splitlines() if "policies " in line]
+    shown = [line for line in out.splitlines() if "web-is-closed" in line]
     print("\n".join(f"  {line.strip()}" for line in shown))
-    demo.require("default/knp.default.web-is-closed" in out, "the trace does not name the policy")
+    demo.require("web-is-closed" in out, "the trace does not name the policy")
     demo.kubectl("delete", "-f", str(path), print_output=True)

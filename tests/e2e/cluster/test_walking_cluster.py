@@ -178,7 +178,7 @@ def test_scaling_moves_the_endpoints(cluster: Podwire, web: list[dict[str, Any]]
 
 def test_trace_explains_a_service_connection(cluster: Podwire, web: list[dict[str, Any]]) -> None:
     cluster_ip, _ = service(cluster)
-    out = cluster.podwire("trace", "node-0", f"{cluster_ip}:80").out
+    out = cluster.podwire("trace", "-v", "node-0", f"{cluster_ip}:80").out
     assert re.search(r"KUBE-SERVICES", out)
     assert re.search(r"KUBE-SEP-[A-Z2-7]{16}", out)
     assert re.search(r"DNAT|dnat", out)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import time
 from typing import TYPE_CHECKING, Any
@@ -90,16 +91,14 @@ def test_a_cut_link_loses_packets_until_it_is_healed(cluster: Podwire) -> None:
     cuts = [(cut["machines"], cut["others"]) for cut in cluster.status()["cuts"]]
     assert cuts == [(["node-2"], []), (["node-0"], ["node-1"])]
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
-    assert trace.out.splitlines()[-1].endswith(
-        "last seen on node-0: link_broken: node-0 ↔ node-1 is cut (podwire heal)"
-    )
+    assert re.search(r"^Cause: .*node-0.*node-1 is cut.*\nRemedy: .*podwire heal", trace.out, re.M)
     # Nobody answers ARP either.
     cluster.node("node-0", "ip", "neigh", "del", other, "dev", "eth0")
     said = cluster.node("node-0", "ping", "-c1", "-W5", other, check=False).out
     assert "Destination Host Unreachable" in said
     assert f"{other} dev eth0 FAILED" in cluster.node("node-0", "ip", "neigh").out
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
-    assert "node-0 ↔ node-1 is cut (podwire heal)" in trace.out.splitlines()[-1]
+    assert "node-1 is cut" in trace.out.splitlines()[-2]
     cluster.podwire("heal", "node-1", "node-0")
     assert pings(cluster, "node-0", other)
     assert [cut["machines"] for cut in cluster.status()["cuts"]] == [["node-2"]]
@@ -184,8 +183,9 @@ def test_a_frozen_node_goes_on_and_one_without_power_starts_again(cluster: Podwi
     cluster.podwire("hang", "node-1")
     assert not pings(cluster, "node-0", before["ip"])
     trace = cluster.podwire("trace", "node-0", "node-1", check=False)
-    why = "node-1 hangs (podwire hang); 'podwire heal node-1' restores it"
-    assert trace.out.splitlines()[-1].endswith(f"eth0 transmits, to {before['ip']}; {why}")
+    cause, remedy = trace.out.splitlines()[-2:]
+    assert cause.startswith("Cause:  node-1 ")
+    assert "podwire heal node-1" in remedy
     cluster.podwire("heal", "node-1")
     assert node(cluster, "node-1")["pid"] == before["pid"]
     wait_for("node-1 answers", lambda: pings(cluster, "node-0", before["ip"]))

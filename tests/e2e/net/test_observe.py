@@ -260,7 +260,8 @@ def test_a_trace_tells_the_way_of_a_service_connection_and_ends_with_its_answer(
 ) -> None:
     client, server = web[CLIENT], web[SERVER]
     service = cluster_ip(cluster, "one")
-    out = trace(cluster, name_of(client), "one:80")
+    out = trace(cluster, "-v", name_of(client), "one:80")
+    out = out.partition("== connect")[2].partition("== full-size")[0]
     places = [line for line in out.splitlines()[1:] if re.match(r"node-\d", line)]
     near, far = f"{CLIENT}, pod {name_of(client)}", f"{SERVER}, pod {name_of(server)}"
     assert places == [near, CLIENT, SERVER, far, SERVER, CLIENT, near]
@@ -270,12 +271,10 @@ def test_a_trace_tells_the_way_of_a_service_connection_and_ends_with_its_answer(
     assert "decap  flannel.1: vni 1 from 172.17.4.201" in out
     flags = re.findall(r"Flags \[([^]]*)\]", out)
     assert set(flags) == {"S", "S."}
-    last = out.rstrip().splitlines()[-3:]
-    assert last[0].split() == ["deliver", "TCP", "port", last[0].split()[-1]]
-    assert last[2] == f"response: SYN,ACK; {service}:80 is open"
-    # Rules that led nowhere are for -v.
-    assert "KUBE-FIREWALL" not in out
-    assert "KUBE-PROXY-FIREWALL" in trace(cluster, "-v", name_of(client), "one:80")
+    assert "KUBE-PROXY-FIREWALL" in out
+    short = trace(cluster, name_of(client), "one:80")
+    assert "KUBE-" not in short
+    assert short.splitlines()[-1].startswith(f"Result: response: SYN,ACK; {service}:80 is open")
 
 
 def test_a_trace_tells_why_there_is_no_connection(
@@ -284,49 +283,40 @@ def test_a_trace_tells_why_there_is_no_connection(
     client, server = web[CLIENT], web[SERVER]
     rejected = trace(cluster, name_of(client), "nobody:80")
     assert "# default/nobody has no endpoints\n" in rejected
-    assert "drop  netfilter_reject, by this rule" in rejected
-    why = "Service default/nobody has no endpoints: no pod with app=nobody is ready"
-    assert rejected.endswith(f"\nresponse: Connection refused; {why}\n")
+    assert re.search(r"Result: response: Connection refused.*\nCause: .*app=nobody", rejected)
 
     closed = trace(cluster, CLIENT, f"{name_of(server)}:81")
-    assert "drop  no_socket: tcp port 81" in closed
-    assert "Flags [R.]" in closed
-    place = f"port 81 of pod {name_of(server)} ({ip_of(server)})"
-    assert closed.endswith(f"\nresponse: Connection refused; nothing listens on {place}\n")
+    assert f"no TCP socket at {ip_of(server)}:81" in closed
+    assert "TCP RST returns" in closed
+    assert f"port 81 of pod {name_of(server)}" in closed.splitlines()[-2]
 
     # Nothing rewrites a ping to a ClusterIP, so it leaves for the world and is lost there.
     lost = trace(cluster, "--timeout", "0.3", CLIENT, cluster_ip(cluster, "one"))
-    assert "DNAT" not in lost
-    assert (
-        f"\nno response within 0.3 s; last seen on {CLIENT}: eth0 transmits, to 172.17.4.1; "
-        f"{cluster_ip(cluster, 'one')} belongs to Service default/one, which does not reply to ping"
-    ) in lost
+    assert "leaves by eth0 for 172.17.4.1" in lost
+    assert re.search(r"Result: no response within 0.3 s\nCause: .*ping", lost)
 
     absent = ip_of(server).rpartition(".")[0] + ".99"
     unanswered = trace(cluster, "--timeout", "0.3", CLIENT, f"{absent}:80")
-    assert (
-        f"last seen on {SERVER}: {absent} dev cni0 INCOMPLETE: waiting for an ARP reply; "
-        in unanswered
-    )
-    assert f"; no pod has the address {absent}, which is in the pod range (" in unanswered
+    assert f"no ARP reply from {absent} on cni0" in unanswered
+    assert f"o pod has the address {absent}" in unanswered
 
     udp = trace(cluster, "--udp", CLIENT, f"{name_of(server)}:5353")
-    assert "udp port 5353 unreachable" in udp
-    assert udp.endswith("\nresponse: Connection refused\n")
+    assert "ICMP port unreachable returns" in udp
+    assert "Result: response: Connection refused" in udp
 
 
 def test_a_trace_tells_masquerade_at_a_node_port_and_pings_nodes(
     cluster: Podwire, web: dict[str, dict[str, Any]]
 ) -> None:
-    out = trace(cluster, "node-2", "node-0:31090")
+    out = trace(cluster, "-v", "node-2", "node-0:31090")
     assert f"nat  PREROUTING DNAT 172.17.4.201:31090 → {ip_of(web[SERVER])}:80" in out
     assert re.search(r"nat  POSTROUTING SNAT 172\.17\.4\.203:\d+ → 10\.2\.\d+\.0:\d+\n", out)
     assert re.search(r"SNAT undone: 10\.2\.\d+\.0:\d+ → 172\.17\.4\.203:\d+\n", out)
-    assert out.endswith("\nresponse: SYN,ACK; 172.17.4.201:31090 is open\n")
+    assert "Result: response: SYN,ACK; 172.17.4.201:31090 is open" in out
     # flannel masquerades what leaves the pods' network, and so the echo's identifier.
-    ping = trace(cluster, name_of(web[CLIENT]), SERVER)
+    ping = trace(cluster, "-v", name_of(web[CLIENT]), SERVER)
     assert re.search(rf"SNAT {ip_of(web[CLIENT])} id \d+ → 172\.17\.4\.201 id \d+\n", ping)
-    assert ping.endswith("\nresponse: echo reply from 172.17.4.202, ttl 63\n")
+    assert "Result: response: echo reply from 172.17.4.202, ttl 63" in ping
 
 
 def test_a_trace_as_json_has_every_step(cluster: Podwire, web: dict[str, dict[str, Any]]) -> None:

@@ -136,5 +136,5 @@ def test_a_real_linux_joins_the_cluster_as_a_flannel_node() -> None:
     assert "<title>Welcome to nginx!</title>" in seen["page"]
     assert seen["log"].splitlines()[-1].startswith("10.2.200.1 - - [")
     assert seen["back"].count("ttl=63") == 1
-    assert seen["trace"].endswith("response: echo reply from 10.2.200.1, ttl 63\n")
+    assert "Result: response: echo reply from 10.2.200.1, ttl 63" in seen["trace"]
     assert set(seen["bad"].values()) == {0}

@@ -131,7 +131,7 @@ def test_without_tunnels_only_the_own_subnet_is_reached(
     assert cluster.gets("asks", addresses["near"])
     assert not cluster.gets("asks", addresses["far"])
     trace = cluster.podwire("trace", "asks", f"{addresses['far']}:80", check=False)
-    assert "eth0 transmits, to 10.10.64.1" in trace.out
+    assert "leaves by eth0 for 10.10.64.1" in trace.out
     assert tunnel_address(cluster, "a", "tunl0") is None, "no pool needs a tunnel's address"
     cluster.pool(ipipMode="Always", vxlanMode="Never")
     cluster.until_routed("a", f"{far} via 10.10.80.13 dev tunl0 proto bird onlink")

@@ -96,7 +96,7 @@ def test_default_deny_closes_and_each_allowance_opens_one_door(
     assert not cluster.node_gets("a", pods["web-c"])
     trace = cluster.podwire("trace", "friend", f"{pods['web-c']}:80", check=False)
     assert "default/knp.default.deny" in trace.out
-    assert "last seen on c: netfilter_drop" in trace.out
+    assert re.search(r"^✗ policy +c ", trace.out, re.MULTILINE)
     friends = [{"podSelector": {"matchLabels": {"run": "friend"}}}]
     only_web = {"matchLabels": {"app": "web"}}
     cluster.apply(
@@ -182,8 +182,8 @@ def test_egress_is_closed_at_the_sender_and_established_connections_go_on(
         assert cluster.gets("foe", pods["web-a"])
         assert cluster.gets("friend", pods["web-c"])
         trace = cluster.podwire("trace", "foe", f"{pods['web-c']}:80", check=False)
-        assert "last seen on a: netfilter_drop" in trace.out
-        assert "workload default/foe, egress; policies default/knp.default.stay" in trace.out
+        assert re.search(r"^✗ policy +a ", trace.out, re.MULTILINE)
+        assert "no rule of default/knp.default.stay admits it" in trace.out
         talk.until_answered("to a connection older than the policy")
     finally:
         talk.close()
@@ -211,7 +211,7 @@ def test_a_global_policy_of_calicoctl_decides_by_order_before_kubernetes_policie
     for name in ("web-a", "web-c"):
         until(cluster, "foe", pods[name], False)
         assert cluster.gets("friend", pods[name])
-        trace = cluster.podwire("trace", "foe", f"{pods[name]}:80", check=False).out
+        trace = cluster.podwire("trace", "-v", "foe", f"{pods[name]}:80", check=False).out
         assert "filter cali-pi-default.no-foes rule 1 (policy default.no-foes, ingress)" in trace
     listed = cluster.calicoctl("get", "gnp", "-o", "wide").out.split("\n")
     assert listed[1].split()[0].endswith("no-foes")

@@ -203,7 +203,7 @@ def test_pods_of_two_containers_reach_each_other(project: Project) -> None:
     # Control sockets lie in the shared volume: every container can ask every node.
     routes = project.podwire("kube-0", "exec", "kube-1", "--", "ip", "route").out
     assert "10.10.64.0/19 dev eth0 proto kernel scope link src 10.10.95.205" in routes
-    traced = project.podwire("kube-1", "trace", "kube-0", f"{ip}:80").out
+    traced = project.podwire("kube-1", "trace", "-v", "kube-0", f"{ip}:80").out
     assert "flannel.1" in traced
     assert re.search(r"^kube-1", traced, re.MULTILINE)
 

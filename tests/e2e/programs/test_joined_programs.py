@@ -198,7 +198,7 @@ def test_a_server_is_reached_by_its_service(cluster: UserPodwire) -> None:
 def test_packets_are_traced_and_captured(cluster: UserPodwire) -> None:
     with cluster.joined("api", *server(cluster)):
         wait_for("the server", lambda: is_served(cluster))
-        traced = cluster.podwire("trace", "client", f"api:{PORT}").out
+        traced = cluster.podwire("trace", "-v", "client", f"api:{PORT}").out
         assert f"TCP port {PORT}" in traced
         assert "Flags [S.]" in traced
         assert b"GET / HTTP/1.1" in captured(cluster, "client", lambda: is_served(cluster))
