@@ -136,6 +136,10 @@ async def test_rows_28_to_31_35_36_the_server(podwire_cluster: Cluster) -> None:
         await expect(cluster, "client", "web:80", *facts)
         assert await kinds(cluster) == [kind]
 
+    await restart_dns(cluster, COREFILE.replace("/etc/resolv.conf", "10.9.9.9"))
+    await expect(cluster, "client", "example.com:80", "no answer from its upstream server 10.9.9.9")
+    await expect(cluster, "client", "wbe:80", "there is web")
+
     binding = await cluster.get("clusterrolebinding/system:coredns")
     await kubectl(cluster, "delete clusterrolebinding system:coredns")
     await restart_dns(cluster)

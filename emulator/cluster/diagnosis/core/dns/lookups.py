@@ -71,7 +71,9 @@ class _Case:
         is_misnamed = self._name is not None and self._service is None
         if found is not None and not (is_misnamed and found.kind in TRANSIENT):
             return found
-        if lookup.error in _SILENT and found is None and not self._is_unanswered():
+        # If the server answers other queries, it is waiting for its upstream.
+        is_lost = self._query is not None and self._query.failed and not self._is_unanswered()
+        if lookup.error in _SILENT and is_lost:
             return None
         if self._name is None:
             return names.why_not_external(lookup, evidence)
