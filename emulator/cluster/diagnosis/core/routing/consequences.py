@@ -55,7 +55,7 @@ def _pods_of(subject: Subject, evidence: Evidence) -> Sequence[Object]:
     if about is None or subject.kind == "Pod":
         return [about] if about else []
     selector = about.get("spec", {}).get("selector") or {}
-    labels = selector if subject.kind == "Service" else selector.get("matchLabels")
+    labels = selector if subject.kind == "Service" else selector.get("matchLabels") or {}
     return [
         pod
         for pod in (evidence.all("Pod") if labels else ())
