@@ -212,8 +212,8 @@ async def send_udp(ns: NetNs, probe: Probe, timeout_s: float) -> ProbeResult:
         sock.send(header + probe.token)
         async with asyncio.timeout(timeout_s):
             await arrived.wait()
-        if error := sock.take_error():
-            return ProbeResult(False, f"response: {os.strerror(error)}", answered=True)
+        if number := sock.take_error():
+            return ProbeResult(False, f"response: {os.strerror(number)}", answered=True)
         return ProbeResult(True, "response: UDP datagram", answered=True)
     except TimeoutError:
         return ProbeResult(

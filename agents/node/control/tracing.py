@@ -37,8 +37,10 @@ MAX_PLANNED_PINGS: Final = 512
 MAX_LEASES: Final = 1024
 # How long a trace or a connection outlives its probe's timeout, if the caller has gone.
 LEASE_S: Final = 60.0
-# The head start of the first of several probes, which resolves the MAC addresses on the path.
+# Probes go one after another, so that they do not delay each other, until one has no response
+# within HEAD_START_S, or IN_TURN_S have passed; then the others go together.
 HEAD_START_S: Final = 0.25
+IN_TURN_S: Final = 1.5
 
 _Key = tuple[str, int, int, bytes]
 
@@ -140,14 +142,21 @@ class Tracer:
 
     async def probe_all(self, call: Call) -> list[ProbeOutcome]:
         """Serve ``NodeClient.probe_all``."""
-        first, *others = (_parse(each) for each in call.param("probes", list))
+        planned = [_parse(each) for each in call.param("probes", list)]
         timeout_s = call.param("timeout_s", float)
-        sending = asyncio.create_task(self._send(first, timeout_s), name="probe.first")
+        until = self._env.clock.monotonic() + IN_TURN_S
+        tasks: list[asyncio.Task[ProbeOutcome]] = []
+        is_in_turn = True
         try:
-            await asyncio.wait({sending}, timeout=HEAD_START_S)
-            return await asyncio.gather(sending, *(self._send(each, timeout_s) for each in others))
+            for probe in planned:
+                tasks.append(asyncio.create_task(self._send(probe, timeout_s), name="probe.send"))
+                if is_in_turn:
+                    await asyncio.wait(tasks[-1:], timeout=HEAD_START_S)
+                    is_in_turn = tasks[-1].done() and self._env.clock.monotonic() < until
+            return await asyncio.gather(*tasks)
         finally:
-            sending.cancel()
+            for task in tasks:
+                task.cancel()
 
     async def _send(self, probe: Probe, timeout_s: float) -> ProbeOutcome:
         ns = probes.namespace_of(self._kernel, parse_ip(probe.src))

@@ -40,6 +40,8 @@ _INGRESS: Final = ("ingress", "ingresses", "ing")
 # A host name that is safe in an HTTP header and in a DNS question.
 _HOST: Final = re.compile(r"(?=.{1,253}$)[\w-]{1,63}(\.[\w-]{1,63})*\.?", re.ASCII)
 MAX_ALIASES: Final = 8
+# In place of the rules or paths of an Ingress that has only a default backend.
+_DEFAULT: Final[tuple[Object, ...]] = ({},)
 
 
 class Target(NamedTuple):
@@ -199,14 +201,14 @@ class Targets:
         addresses = _balancer_addresses(ingress)
         spec, urls = ingress["spec"], []
         secure = {host for each in spec.get("tls") or () for host in each.get("hosts") or ()}
-        for rule in spec.get("rules") or ({},):
+        for rule in spec.get("rules") or _DEFAULT:
             is_secure = wanted.port == 443 if wanted.port else rule.get("host") in secure
             scheme = "https" if is_secure else "http"
             host = (rule.get("host") or "").replace("*", "any") or (*addresses, name)[0]
             base = _of(wanted, "Ingress", name, self._namespace)._replace(
                 host=host, port=wanted.port or DEFAULT_PORTS[scheme], protocol="tcp", scheme=scheme
             )
-            for path in (rule.get("http") or {}).get("paths") or ({},):
+            for path in (rule.get("http") or {}).get("paths") or _DEFAULT:
                 # The literal start of a regular expression.
                 literal = re.split(r"[(\[*?$]", path.get("path") or "/")[0]
                 urls.append(base._replace(path=quote(literal or "/")))
@@ -221,7 +223,7 @@ class Targets:
             for index, each in enumerate(ingresses)
             for rule in each["spec"].get("rules") or ()
             if rule.get("host") in patterns
-            for path in (rule.get("http") or {}).get("paths") or ({},)
+            for path in (rule.get("http") or {}).get("paths") or _DEFAULT
         ]
         if not matches:
             return None

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any, cast
 
 from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError, UsageError
-from podwire.emulator.cluster.client import trace_causes
 from podwire.emulator.cluster.diagnosis.core import symptoms
 from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
 from podwire.emulator.cluster.diagnosis.core.causes import explain
@@ -78,7 +77,6 @@ async def trace(
     finding = (
         _without_address(attempt, evidence)
         or explain(attempt, evidence)
-        or trace_causes.explain(attempt, evidence, pods, injector.faults())
         or symptoms.describe(attempt, pods)
     )
     if client.ip and not any(each.purpose == "connect" for each in attempt.exchanges):

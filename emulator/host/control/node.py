@@ -130,7 +130,7 @@ class NodeClient(TypedClient):
     async def probe_all(
         self, probes: Sequence[PlannedProbe], timeout_s: float
     ) -> list[ProbeOutcome]:
-        """Send the first probe and then the others together, and wait for the responses."""
+        """Send several probes that this node has prepared, and wait for the responses."""
         outcomes = await self._call(
             NodeMethod.PROBE_ALL, probes=list(probes), timeout_s=float(timeout_s)
         )

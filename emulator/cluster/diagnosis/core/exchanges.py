@@ -99,7 +99,9 @@ def summarize(probes: Sequence[Probed]) -> Summary:
         passed = [each for each in group if not each.exchange.failed]
         rejected = [each for each in group if each.exchange.failed and each.answered]
         if passed and not rejected:
-            fastest = min(each.exchange.round_trip_s or 0.0 for each in passed)
+            fastest = min(
+                filter(None, (each.exchange.round_trip_s for each in passed)), default=0.0
+            )
             late = [each for each in group if _is_lost(each.exchange, fastest)]
             first = next(each for each in passed if not _is_lost(each.exchange, fastest))
             # The first probe also waits for ARP.
