@@ -189,7 +189,8 @@ class _Builder:
         rule, header = previous["rule"], step["header"]
         found = rule and (_SERVICE.search(rule["comment"]) or _SERVICE.search(rule["chain"]))
         who = f"Service {found[1].removeprefix('default/')}" if found else "destination NAT"
-        pod = next((self._pod(each) for each in later if each["event"] == "deliver"), "")
+        arrivals = (each for each in later if each["event"] == "deliver" and not each["outer"])
+        pod = next(map(self._pod, arrivals), "")
         change = f"{destination_of(previous['header'])} becomes {destination_of(header)}"
         return f"{who}: {change}" + (f" (pod {pod})" if pod else "")
 
