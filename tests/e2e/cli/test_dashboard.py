@@ -411,6 +411,10 @@ async def test_addresses_of_views_keep_what_is_in_them(page: Page) -> None:
     assert (await call(page, "model/route.js", "parseRoute", "#/%zz"))["path"] == ["%zz"]
 
 
+async def test_an_invalid_time_has_no_age(page: Page) -> None:
+    assert await call(page, "model/ages.js", "age", "not a time", 0) == ""
+
+
 async def test_ages_have_one_unit(page: Page) -> None:
     for seconds, text in ((0, "0s"), (179, "179s"), (180, "3m"), (10_800, "3h"), (172_800, "2d")):
         assert (

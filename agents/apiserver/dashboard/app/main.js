@@ -32,7 +32,8 @@ function show() {
 addEventListener("hashchange", show);
 addEventListener("keydown", (event) => {
   const isTyping =
-    event.target.matches("input, textarea, select") || document.querySelector("dialog");
+    (event.target instanceof Element && event.target.matches("input, textarea, select")) ||
+    document.querySelector("dialog");
   if (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
   const search = document.getElementById("search");
   if (!search) return;

@@ -28,7 +28,13 @@ async function errorOf(response) {
   }
 }
 
-/** The response to a request; throws ApiError. */
+/**
+ * The response to a request; throws ApiError.
+ *
+ * @param {string} method
+ * @param {string} path
+ * @param {{body?: string, type?: string, signal?: AbortSignal, accept?: string}} [options]
+ */
 export async function send(method, path, { body, type, signal, accept = "application/json" } = {}) {
   const headers = { Accept: accept };
   if (type) headers["Content-Type"] = type;

@@ -11,7 +11,7 @@ export class Collection {
   /** Objects by uid. */
   objects = new Map();
   isLoaded = false;
-  /** Why it is not up to date, or null. */
+  /** @type {ApiError | null} Why it is not up to date. */
   error = null;
   #version = "";
   #path;

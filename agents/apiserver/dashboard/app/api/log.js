@@ -30,7 +30,7 @@ export async function followLog({
     if (isPrevious) query.set("previous", "true");
     else query.set("follow", "true");
     if (last) query.set("sinceTime", `${last.slice(0, 19)}Z`);
-    else query.set("tailLines", TAIL);
+    else query.set("tailLines", String(TAIL));
     const known = last;
     const take = lines((line) => {
       const space = line.indexOf(" ");

@@ -27,7 +27,7 @@ export class Pause {
         clearTimeout(timer);
         signal.removeEventListener("abort", end);
         waiting.delete(end);
-        resolve();
+        resolve(undefined);
       };
       const timer = setTimeout(end, milliseconds);
       signal.addEventListener("abort", end);

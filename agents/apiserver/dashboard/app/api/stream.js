@@ -21,6 +21,7 @@ export async function stream(path, { signal, brief = "", onOpen = () => {}, onTe
   const response = await send("GET", path + brief, { signal, accept: "*/*" });
   if (isTried) triedAgainAt = Date.now() + WITHOUT_MS;
   onOpen();
+  if (!response.body) return;
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   try {
     for (;;) {
@@ -73,7 +74,7 @@ export function lines(onLine) {
   let rest = "";
   return (text) => {
     const parts = (rest + text).split("\n");
-    rest = parts.pop();
+    rest = parts.pop() ?? "";
     parts.forEach(onLine);
   };
 }

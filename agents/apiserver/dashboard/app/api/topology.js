@@ -11,7 +11,7 @@ export const TOPOLOGY = "podwire/topology";
 export class TopologyCopy {
   objects = new Map();
   isLoaded = false;
-  /** Why it is not up to date, or null. */
+  /** @type {ApiError | null} Why it is not up to date. */
   error = null;
   #stop = new AbortController();
 

@@ -21,7 +21,11 @@ export function identity({ metadata }) {
   };
 }
 
-/** A label selector as text, for the API and for people. */
+/**
+ * A label selector as text, for the API and for people.
+ *
+ * @param {{matchLabels?: Record<string, string>, matchExpressions?: any[]}} [selector]
+ */
 export function selectorText({ matchLabels, matchExpressions = [] } = {}) {
   const operators = { In: "in", NotIn: "notin" };
   const expressions = matchExpressions.map(({ key, operator, values }) => {

@@ -34,7 +34,11 @@ export function countPods(pods) {
   return counts;
 }
 
-/** `{level, text, why}` of a node. */
+/**
+ * `{level, text, why}` of a node.
+ *
+ * @param {{spec?: {unschedulable?: boolean}, status?: {conditions?: any[]}}} node
+ */
 export function nodeStatus({ spec = {}, status = {} }) {
   const conditions = status.conditions ?? [];
   const ready = conditions.find(({ type }) => type === "Ready");

@@ -63,7 +63,11 @@ function troubleOf(containers = [], prefix) {
   return null;
 }
 
-/** `{level, text, why}` of a container. */
+/**
+ * `{level, text, why}` of a container.
+ *
+ * @param {{state?: Record<string, any>, lastState?: Record<string, any>}} status
+ */
 export function containerState({ state = {}, lastState = {} }) {
   if (state.running) return { level: "good", text: "Running", why: "" };
   if (state.terminated) return endOf(state.terminated);
@@ -79,7 +83,11 @@ function endOf({ exitCode, signal, reason, message = "" }) {
   return { level: "bad", text: `${reason || "Error"}, ${how}`, why: message };
 }
 
-/** The rows of a pod's containers; init containers come first. */
+/**
+ * The rows of a pod's containers; init containers come first.
+ *
+ * @param {{spec: any, status?: Record<string, any>}} pod
+ */
 export function containerRows({ spec, status = {} }) {
   const row =
     (isInit, statuses = []) =>

@@ -34,7 +34,11 @@ function podsOf(kind, spec, status) {
   return { ready: status.readyReplicas ?? 0, wanted: spec.replicas ?? 1 };
 }
 
-/** What a workload says of its own difficulties, or "". */
+/**
+ * What a workload says of its own difficulties, or "".
+ *
+ * @param {{status?: {conditions?: any[]}}} workload
+ */
 function troubleOf({ status = {} }) {
   const found = (status.conditions ?? []).find(
     ({ type, status: value }) =>

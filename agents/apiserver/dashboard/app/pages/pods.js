@@ -118,7 +118,7 @@ function pod(namespace, name, signal) {
         Address: row.address,
         Node: node(row.node),
         "Controlled by": madeBy(object) && [
-          `${madeBy(object).kind} `,
+          `${madeBy(object)?.kind} `,
           objectLink({ ...madeBy(object), namespace }),
         ],
         Labels: tags(row.labels),

@@ -20,6 +20,18 @@ export function factsOf(facts) {
  *
  * `row(object)` is its row in tables; `facts(row, object)` and `trouble(row)` are drawn at each
  * change.  `more(object)` follows below, made once, and `onChange(object)` keeps it up to date.
+ *
+ * @param {object} options
+ * @param {{kind: string, plural: string}} options.kind
+ * @param {string} [options.namespace]
+ * @param {string} options.name
+ * @param {AbortSignal} options.signal
+ * @param {(object: any) => any} options.row
+ * @param {(row: () => any, onGone?: () => void) => any} [options.actions]
+ * @param {(row: any, object: any) => Node[]} options.facts
+ * @param {(row: any) => string} [options.trouble]
+ * @param {(object: any) => void} [options.onChange]
+ * @param {(object: any) => any} options.more
  */
 export function details({
   kind,

@@ -26,6 +26,18 @@ export function soon(draw, signal) {
  * A table of `rows(...lists)`, which gets the objects at each of `paths`.
  *
  * It says what is missing: `empty` if there are no objects, or the API's words if it refuses.
+ *
+ * @param {object} options
+ * @param {string} options.caption
+ * @param {string[]} options.paths
+ * @param {(...lists: any[][]) => any[]} options.rows
+ * @param {any[]} options.columns
+ * @param {string} options.empty
+ * @param {AbortSignal} options.signal
+ * @param {(shown: any[], all: any[]) => void} [options.onRows]
+ * @param {(row: any) => boolean} [options.filter]
+ * @param {string} [options.sort]
+ * @param {(sort: string) => void} [options.onSort]
  */
 export function liveTable({
   caption,
@@ -67,7 +79,12 @@ export function liveTable({
   return { element: h("div", { class: "table" }, message, table.element), draw };
 }
 
-/** A page with one live table and a search; the search and the order are in its address. */
+/**
+ * A page with one live table and a search; the search and the order are in its address.
+ *
+ * @param {Omit<Parameters<typeof liveTable>[0], "caption"> &
+ *   {title: string, summary: (all: any[]) => string, actions?: any}} options
+ */
 export function listing({ title, summary, actions = [], ...table }) {
   const { query } = currentRoute();
   let search = query.search ?? "";

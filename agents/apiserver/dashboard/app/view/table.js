@@ -23,6 +23,11 @@ export class Table {
   #headers;
   #onSort;
 
+  /**
+   * @param {string} caption
+   * @param {any[]} columns
+   * @param {{sort?: string, onSort?: (sort: string) => void}} [options]
+   */
   constructor(caption, columns, { sort = "", onSort = () => {} } = {}) {
     this.#columns = columns;
     this.#onSort = onSort;
