@@ -12,7 +12,8 @@ install = index=$(INDEX); $(BIN)/uv pip install --quiet --python $(BIN)/python \
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: demo test thorough lint types contracts suite suite-parallel suite-serial coverage unit setup \
-  torture conformance clients bench bench-quick compiled pure wheel clean wording docs docs-serve generate
+  torture conformance clients bench bench-quick compiled pure wheel clean wording docs docs-serve generate \
+  python-types dashboard-types
 
 setup: $(VENV)/.installed
 
@@ -98,8 +99,13 @@ docs-serve: setup
 generate: setup
 	$(BIN)/python -m docs.tools.generate
 
-types: setup
+types: python-types dashboard-types
+
+python-types: setup
 	$(BIN)/mypy
+
+dashboard-types:
+	tests/dashboard-types/run
 
 contracts: setup
 	$(BIN)/lint-imports
