@@ -1,0 +1,1 @@
+"""The live map of a cluster, for the dashboard and for ``trace --svg`` and ``--html``."""
