@@ -10,6 +10,7 @@ from podwire.emulator.cluster.diagnosis.core import symptoms
 from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
 from podwire.emulator.cluster.diagnosis.core.causes import explain
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
+from podwire.emulator.cluster.diagnosis.core.routing.settings import unconnected_pods
 from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.cluster.diagnosis.gather import gather
 from podwire.emulator.cluster.diagnosis.probing import Options, Prober
@@ -119,6 +120,9 @@ def _without_address(attempt: Attempt, evidence: Evidence) -> Finding | None:
         subject = Subject("Pod", target.name, target.namespace)
     else:
         return None
+    for obstacle in unconnected_pods(evidence):
+        if (subject.namespace, subject.name) in obstacle.pods:
+            return obstacle.finding
     pod = evidence.get(*subject)
     return (pod and why_not_ready(pod, evidence)) or Finding(
         "no-address",

@@ -129,7 +129,9 @@ def test_row_66_full_subnet(tmp_path: Path) -> None:
             for number in range(7):
                 await cluster.apply(pod(f"p{number}", "node-1", "nginx"))
             await asyncio.sleep(5)
-            await only_finding(cluster, "node-1's subnet", "/29 has no free address")
+            full = await only_finding(cluster, "node-1's subnet", "/29 has no free address")
+            assert "/29 has no free address" in (await cluster.trace("node-0", "p6:80")).cause
+            assert full.node == "node-1"
 
     podwire.run(check, time="virtual")
 
