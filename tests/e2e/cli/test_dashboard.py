@@ -14,12 +14,8 @@ import yaml
 
 from podwire.emulator.net import events
 from podwire.emulator.net.faults import (
-    Impairment,
-    Incident,
     LinkFault,
-    ProcessFault,
     Target,
-    machines,
 )
 from podwire.emulator.net.topology import ActiveFault, Machine, Topology
 from tests.support.browser import CHROMIUM, browser
@@ -262,18 +258,15 @@ async def test_everything_can_be_read_in_all_colours_and_widths(page: Page) -> N
             await page.until(f"document.documentElement.scrollWidth <= {width}")
 
 
-async def test_the_map_shows_a_cut_link(page: Page, cluster: Podwire) -> None:
+async def test_the_map_shows_a_cut_link_and_offers_no_actions(page: Page, cluster: Podwire) -> None:
     await open_view(page, "#/network")
-    await page.shows("3 nodes, all links healthy", "node-2")
+    await page.shows("No problems found", "node-2", "podwire ui")
     cluster.podwire("cut", "node-0", "node-1")
-    await page.shows("node-0 ↔ node-1 is cut")
-    assert await page.evaluate("document.querySelectorAll('.map path.cut').length") == 1
+    await page.until("document.querySelector('.findings')?.innerText.includes('node-1')")
+    await page.until("document.querySelector('.faults code').innerText.startsWith('podwire heal')")
+    assert await page.evaluate("document.querySelectorAll('.action button').length") == 0
     cluster.podwire("heal")
-    await page.shows("all links healthy")
-    subnets = (
-        "[...document.querySelectorAll('.card')].map((each) => each.innerText.split('\\n')[1])"
-    )
-    assert all(each.endswith("/24") for each in await page.evaluate(subnets))
+    await page.shows("No problems found")
 
 
 async def test_machines_that_are_down_are_not_shown_as_healthy(
@@ -281,7 +274,8 @@ async def test_machines_that_are_down_are_not_shown_as_healthy(
 ) -> None:
     await open_view(page, "#/network")
     cluster.podwire("hang", "node-2")
-    await page.shows("3 nodes, 1 machine not running, 1 active fault", "node-2 hangs", "Hung")
+    await page.until("document.querySelector('[data-state=hung]')")
+    await page.shows("node-2 hangs")
     await open_view(page, "#/nodes")
     await page.shows("3 nodes, 1 not ready", "Hung")
     await open_view(page, "#/nodes/node-2")
@@ -289,7 +283,7 @@ async def test_machines_that_are_down_are_not_shown_as_healthy(
     cluster.podwire("heal")
     cluster.podwire("exec", "laptop", "--", "true")
     await open_view(page, "#/network")
-    await page.shows("3 nodes, 1 client, all links healthy", "laptop")
+    await page.until("document.querySelector('[data-key=\"machine/laptop\"]')")
 
 
 async def test_only_what_changed_is_drawn_again(page: Page) -> None:
@@ -422,27 +416,6 @@ async def test_ages_have_one_unit(page: Page) -> None:
         )
 
 
-async def test_links_come_from_the_faults_and_detours_from_the_nodes(page: Page) -> None:
-    cards = [{"name": f"n{n}", "machine": f"m{n}", "address": f"10.0.0.{n}"} for n in (1, 2, 3, 4)]
-    annotations = {"n1": '{"10.0.0.2": {"via": "10.0.0.3"}, "10.0.0.9": null}', "n4": "no JSON"}
-    nodes = [
-        {"metadata": {"name": name, "annotations": {"podwire.dev/links": text}}}
-        for name, text in annotations.items()
-    ]
-    faults = (
-        LinkFault(machines("m1"), machines("m2", "etcd")),
-        LinkFault(machines("m1", "m2", "m3"), (), Impairment(loss=5)),
-        ProcessFault("crash", "m3", "kube-proxy"),
-        Incident("dns-race", "m3"),
-    )
-    topology = Topology(faults=tuple(map(ActiveFault, faults))).to_json()
-    links = await call(page, "model/network.js", "badLinks", cards, nodes, topology)
-    assert [(link["key"], link["isCut"], link["via"]) for link in links] == [
-        ("n1 n2", True, "n3"),
-        *((f"n{n} n4", False, "") for n in (1, 2, 3)),
-    ]
-
-
 async def test_events_are_applied_as_in_python(page: Page) -> None:
     cut = LinkFault((Target("deployment", "web", "default"),))
     old, new = (ActiveFault(cut, ((f"default/web-{n}", f"10.2.0.{n}"),)) for n in (2, 3))
@@ -460,18 +433,6 @@ async def test_events_are_applied_as_in_python(page: Page) -> None:
         arguments = topology.to_json(), events.to_json(event)
         topology = events.apply(topology, event)
         assert await call(page, "model/topology.js", "applyEvent", *arguments) == topology.to_json()
-
-
-async def test_no_node_covers_another_on_the_map(page: Page) -> None:
-    card = {"width": 158, "height": 90}
-    for width in (340, 690, 1200, 1700):
-        for count in (1, 2, 3, 5, 8, 16, 17, 100):
-            found = await call(page, "model/network.js", "placeNodes", count, width, card)
-            points = [(point["x"], point["y"]) for point in found["points"]]
-            assert len(points) == count
-            assert all(79 <= x <= width - 79 and 45 <= y <= found["height"] - 45 for x, y in points)
-            for at, (x, y) in enumerate(points):
-                assert all(abs(x - a) >= 158 or abs(y - b) >= 90 for a, b in points[:at])
 
 
 # -- last, as it changes the page for good --------------------------------------------------------

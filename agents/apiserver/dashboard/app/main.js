@@ -1,9 +1,10 @@
 // Starts the dashboard: shows the view that the address names.
 
-import { h } from "./view/elements.js";
+import { h, isShortcut } from "./view/elements.js";
 import { makeFrame } from "./view/frame.js";
 import { currentRoute } from "./view/links.js";
 import { notice } from "./view/marks.js";
+import { restoreTheme } from "./view/theme.js";
 import { runAges } from "./view/times.js";
 import { PAGES } from "./pages/table.js";
 
@@ -31,14 +32,12 @@ function show() {
 
 addEventListener("hashchange", show);
 addEventListener("keydown", (event) => {
-  const isTyping =
-    (event.target instanceof Element && event.target.matches("input, textarea, select")) ||
-    document.querySelector("dialog");
-  if (event.key !== "/" || isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
+  if (event.key !== "/" || !isShortcut(event)) return;
   const search = document.getElementById("search");
   if (!search) return;
   event.preventDefault();
   search.focus();
 });
+restoreTheme();
 runAges();
 show();

@@ -1,100 +1,169 @@
-// The map of the network between machines, and the active faults.
+// The live map of the network, with its toolbar and side panel. The URL holds the view.
 
-import { follow } from "../api/collections.js";
-import { NODES, PODS, pathOf } from "../api/kinds.js";
-import { TOPOLOGY } from "../api/topology.js";
-import { byName } from "../model/labels.js";
-import { badLinks, cardsOf, summary } from "../model/network.js";
-import { h, setText } from "../view/elements.js";
-import { objectLink } from "../view/links.js";
-import { soon } from "../view/listing.js";
-import { NetworkMap } from "../view/map.js";
-import { linesOf, notice } from "../view/marks.js";
-import { Table } from "../view/table.js";
+import { ALL } from "../api/kinds.js";
+import { MapStream } from "../api/map.js";
+import { LAYERS, announcement, layersOf, streamQuery, toggledLayers } from "../model/map.js";
+import { h, isShortcut, setText } from "../view/elements.js";
+import { changeQuery, chosenNamespace, currentRoute } from "../view/links.js";
+import { flowsTab } from "../view/network/flows.js";
+import { outcomeView } from "../view/network/outcome.js";
+import { sceneView } from "../view/network/scene.js";
+import { detailsTab } from "../view/network/selection.js";
+import { statusTab } from "../view/network/status.js";
+import { tabsView } from "../view/network/tabs.js";
+import { toolbarView } from "../view/network/toolbar.js";
+import { patch } from "../view/patch.js";
+import { probePanel } from "../view/probe.js";
 
-// Clients have no Node, and so no view to link to.
-const node = (name, row) => (row().nodes.has(name) ? objectLink({ kind: "Node", name }) : name);
+const COUNTDOWN_MS = 500;
 
-const faultColumns = [
-  { title: "Fault", value: (row) => row.description },
-  { title: "Pods", value: (row) => row.pods.map((pod) => pod.join(" ")), draw: linesOf },
-];
+export const network = (path, signal) => (path.length ? undefined : new MapPage(signal).element);
 
-const columns = [
-  {
-    title: "Link",
-    value: (row) => row.ends,
-    draw: ([one, two], row) => [node(one, row), " – ", node(two, row)],
-  },
-  {
-    title: "State",
-    value: (row) => [row.isCut, row.fault],
-    draw: ([isCut, fault]) =>
-      h("span", { class: `state ${isCut ? "bad" : "busy"}` }, fault || "unused"),
-  },
-  {
-    title: "Detour",
-    value: (row) => row.via,
-    draw: (name, row) => name && ["through ", node(name, row)],
-  },
-];
+class MapPage {
+  /** @type {import("../model/map.js").Frame | null} */
+  #frame = null;
+  /** @type {{since: Date, message: string} | null} Set while the frame is not current. */
+  #interruption = { since: new Date(), message: "" };
+  #isActing = false;
 
-export function network(path, signal) {
-  if (path.length) return undefined;
-  const map = new NetworkMap(signal);
-  const table = new Table("Degraded links", columns);
-  const count = h("p", { class: "soft count", role: "status" });
-  const message = h("div", { "aria-live": "polite" }, notice("Loading…"));
-  const below = h("div", { hidden: true }, h("h2", {}, "Degraded links"), table.element);
-  const faults = new Table("Active faults", faultColumns);
-  const active = h("div", { hidden: true }, h("h2", {}, "Active faults"), faults.element);
-  const latency = h("p", { class: "soft" });
-  const draw = () => {
-    const failure =
-      [nodes, pods].find(({ error, isLoaded }) => error && !isLoaded)?.error ?? topology.error;
-    if (failure) message.replaceChildren(notice(failure.message, "bad"));
-    if (![nodes, pods, topology].every(({ isLoaded }) => isLoaded)) return;
-    if (!failure) message.replaceChildren();
-    const { value } = topology;
-    const found = [...nodes.objects.values()];
-    const cards = cardsOf(found, [...pods.objects.values()], value).sort(byName);
-    const links = badLinks(cards, found, value);
-    const names = new Set(found.map(({ metadata }) => metadata.name));
-    map.update(cards, links);
-    table.update(links.map((link) => ({ ...link, nodes: names })));
-    faults.update(value.faults.map((fault, key) => ({ ...fault, key })));
-    [below.hidden, active.hidden] = [!links.length, !value.faults.length];
-    setText(latency, value.links.map(describeLink).join(" "));
-    setText(count, failure ? "The map may be out of date." : summary(cards, links, value));
-  };
-  const change = soon(draw, signal);
-  const topology = follow(TOPOLOGY, change, signal);
-  const nodes = follow(pathOf(NODES), change, signal);
-  const pods = follow(pathOf(PODS), change, signal);
-  draw();
-  return h(
-    "section",
-    {},
-    h(
-      "header",
-      { class: "page" },
-      h("h1", {}, "Network"),
-      count,
-      h(
-        "ul",
-        { class: "legend", "aria-label": "Legend" },
-        h("li", { class: "cut" }, "cut"),
-        h("li", { class: "poor" }, "slow, lossy or unused"),
-        h("li", { class: "detour" }, "detour"),
-      ),
-    ),
-    message,
-    map.element,
-    latency,
-    active,
-    below,
-  );
+  #toolbar = toolbarView((layer) => this.#toggle(layer));
+  #scene = sceneView((key, byKeyboard) => this.#choose(key, byKeyboard));
+  #outcome = outcomeView();
+  #warning = h("p", { class: "map-warning", role: "alert" });
+  #announcer = h("p", { class: "unseen", id: "announcer", "aria-live": "polite" });
+  #status = h("div");
+  #flows = h("div");
+  #details = h("div");
+  #probe;
+  #tabs;
+  #stream;
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    this.#probe = probePanel({ signal, show: (changes) => this.#change(changes) });
+    this.#tabs = tabsView(
+      [
+        { name: "status", title: "Status", content: this.#status },
+        { name: "flows", title: "Flows", content: this.#flows },
+        { name: "details", title: "Details", content: this.#details },
+        { name: "probe", title: "Probe", content: this.#probe.element },
+      ],
+      (tab) => this.#change({ tab }),
+    );
+    const { element: picture, legend } = this.#scene;
+    this.element = h(
+      "section",
+      { class: "network" },
+      this.#toolbar.element,
+      h("div", { class: "stage" }, this.#warning, picture, legend),
+      h("aside", { class: "side" }, this.#tabs.list, this.#tabs.panels, this.#outcome.element),
+      this.#announcer,
+    );
+    this.#stream = new MapStream(
+      signal,
+      (frame) => this.#receive(frame),
+      (error) => this.#interrupt(error?.message ?? ""),
+    );
+    addEventListener("keydown", (event) => this.#press(event), { signal });
+    const ticks = setInterval(() => this.#frame?.timers.length && this.#draw(), COUNTDOWN_MS);
+    signal.addEventListener("abort", () => clearInterval(ticks));
+    this.#change({});
+  }
+
+  #change(changes) {
+    changeQuery(changes);
+    const namespace = chosenNamespace();
+    this.#stream.show(streamQuery(currentRoute().query, namespace === ALL ? "" : namespace));
+    this.#draw();
+  }
+
+  #toggle(layer) {
+    this.#change({ layers: toggledLayers(currentRoute().query, layer) });
+  }
+
+  /** Handles a click or Enter on the picture. */
+  #choose(key, byKeyboard) {
+    const { opened, tab } = currentRoute().query;
+    if (key.startsWith("group/")) this.#change({ opened: key === opened ? "" : key });
+    else if (!key) this.#change({ selected: "", tab: tab === "details" ? "" : tab });
+    else {
+      this.#change({ selected: key, tab: "details" });
+      if (byKeyboard) this.#tabs.focus("details");
+    }
+  }
+
+  #press(event) {
+    if (!isShortcut(event)) return;
+    const layer = LAYERS[Number(event.key) - 1];
+    if (layer) this.#toggle(layer.name);
+    if (event.key !== "Escape") return;
+    const { selected } = currentRoute().query;
+    if (selected) {
+      this.#choose("", true);
+      this.#scene.focus(selected);
+    } else this.#change({ opened: "" });
+  }
+
+  async #act(action) {
+    this.#isActing = true;
+    // The action's effects appear on the Status tab.
+    this.#change({ tab: "" });
+    this.#tabs.focus("status");
+    await this.#outcome.perform(action);
+    this.#isActing = false;
+    this.#draw();
+  }
+
+  /** @param {import("../model/map.js").Frame} frame */
+  #receive(frame) {
+    const news = announcement(this.#frame?.findings ?? [], frame.findings);
+    if (news) setText(this.#announcer, news);
+    this.#frame = frame;
+    this.#interruption = null;
+    this.#scene.update(frame);
+    this.#probe.update(frame);
+    this.#draw();
+  }
+
+  #interrupt(message) {
+    this.#interruption = { since: this.#interruption?.since ?? new Date(), message };
+    this.#draw();
+  }
+
+  #draw() {
+    const { query } = currentRoute();
+    const [frame, interruption] = [this.#frame, this.#interruption];
+    /** @type {"connecting" | "live" | "stale" | "lost"} */
+    let connection = frame?.stale ? "stale" : "live";
+    let warning = frame?.stale ?? "";
+    if (interruption) {
+      const { since, message } = interruption;
+      const age = frame ? `The map shows the state at ${since.toLocaleTimeString()}. ` : "";
+      connection = message ? "lost" : "connecting";
+      warning = message && `${message.replace(/\.?$/, ".")} ${age}Retrying…`;
+    }
+    this.element.dataset.connection = connection;
+    setText(this.#warning, warning);
+    this.#toolbar.update(frame, connection, layersOf(query));
+    this.#tabs.show(query.tab);
+    if (!frame) return;
+
+    /** @type {import("../view/network/parts.js").Controls} */
+    const controls = {
+      selected: query.selected ?? "",
+      select: (selected) => this.#change({ selected }),
+      act: interruption || this.#isActing ? null : (action) => this.#act(action),
+      probe: (role, key) => {
+        this.#change({ tab: "probe" });
+        this.#tabs.focus("probe");
+        this.#probe.choose(role, key);
+      },
+    };
+    const now = (interruption?.since.getTime() ?? Date.now()) / 1000;
+    const filter = (onlyDrops) => this.#change({ flows: onlyDrops ? "drops" : "" });
+    this.#tabs.count("status", frame.findings.length);
+    patch(this.#status, ...statusTab(frame, controls, now));
+    patch(this.#flows, ...flowsTab(frame, controls, query.flows === "drops", filter));
+    patch(this.#details, ...detailsTab(frame, controls));
+  }
 }
-
-const describeLink = ({ ends, delay_s }) =>
-  `Latency between ${ends.join(", ")}: ${+(delay_s * 1000).toFixed(3)} ms each way.`;

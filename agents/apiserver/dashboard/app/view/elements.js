@@ -24,3 +24,14 @@ export function h(name, attributes = {}, ...children) {
 export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
+
+/**
+ * Whether a key press is a shortcut, and not meant for a field, a dialog or the browser.
+ *
+ * @param {KeyboardEvent} event
+ */
+export function isShortcut({ target, ctrlKey, metaKey, altKey }) {
+  const fields = "input:not([type=checkbox]), textarea, select";
+  const isTyping = target instanceof Element && target.matches(fields);
+  return !(isTyping || ctrlKey || metaKey || altKey || document.querySelector("dialog"));
+}

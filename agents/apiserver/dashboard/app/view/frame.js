@@ -68,7 +68,7 @@ export function makeFrame(pages) {
 function choose(pages, namespace) {
   const { path, query } = currentRoute();
   const first = path[0] ?? pages[0].path;
-  location.hash = formatRoute([first], { search: path.length > 1 ? "" : query.search, namespace });
+  location.hash = formatRoute([first], { ...(path.length > 1 ? {} : query), namespace });
 }
 
 let names = [DEFAULT_NAMESPACE];

@@ -1,0 +1,78 @@
+// The stream of the map's frames, and the actions on the map.
+
+import { ApiError, brokenOff, request } from "./client.js";
+import { Pause } from "./pause.js";
+import { lines, stream } from "./stream.js";
+
+/** Follows one view of the map at a time. The cluster is polled only while a stream is open. */
+export class MapStream {
+  #query = "";
+  #stop = new AbortController();
+  #signal;
+  #onFrame;
+  #onError;
+
+  /**
+   * @param {AbortSignal} signal Closes the stream permanently.
+   * @param {(frame: import("../model/map.js").Frame) => void} onFrame
+   * @param {(error: ApiError | null) => void} onError The last frame is no longer current; the
+   *   error is null if that is because the tab is hidden.
+   */
+  constructor(signal, onFrame, onError) {
+    this.#signal = signal;
+    this.#onFrame = onFrame;
+    this.#onError = onError;
+    signal.addEventListener("abort", () => this.#stop.abort());
+    document.addEventListener("visibilitychange", () => this.#reopen(), { signal });
+  }
+
+  /** Switches to the view with this query. */
+  show(query) {
+    if (query === this.#query) return;
+    this.#query = query;
+    this.#reopen();
+  }
+
+  #reopen() {
+    this.#stop.abort();
+    if (this.#signal.aborted) return;
+    this.#stop = new AbortController();
+    if (document.hidden) this.#onError(null);
+    else this.#run(`podwire/map?${this.#query}`, this.#stop.signal);
+  }
+
+  async #run(path, signal) {
+    const pause = new Pause();
+    while (!signal.aborted) {
+      let hasFrames = false;
+      const onText = lines((line) => {
+        if (!line || signal.aborted) return;
+        hasFrames = true;
+        pause.reset();
+        this.#onFrame(JSON.parse(line));
+      });
+      try {
+        await stream(path, { signal, onText });
+        // A server may end a stream that works; only the next attempt shows whether it is gone.
+        if (!hasFrames) throw brokenOff();
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!(error instanceof ApiError)) throw error;
+        this.#onError(error);
+      }
+      await pause.wait(signal);
+    }
+  }
+}
+
+/**
+ * Performs an action; throws ApiError.
+ *
+ * @param {import("../model/map.js").Action} action
+ * @returns {Promise<{command: string, text: string}>}
+ */
+export const perform = (action) =>
+  request("POST", "podwire/actions", {
+    body: JSON.stringify(action.request),
+    type: "application/json",
+  });

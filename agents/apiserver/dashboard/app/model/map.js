@@ -1,0 +1,116 @@
+// The map's frames, the view that a URL names, and the decisions of the Network page.
+
+/**
+ * @typedef {{label: string, command: string, request: object}} Action
+ * @typedef {{kind: string, cause: string, remedy: string, effects: string[], key: string}} Finding
+ * @typedef {{key: string, label: string}} Endpoint
+ * @typedef {{title: string, columns: string[], rows: string[][]}} DetailTable
+ *
+ * @typedef {object} Flow
+ * @property {string} client
+ * @property {string} server
+ * @property {string} service
+ * @property {string} protocol
+ * @property {number} port
+ * @property {number} packets_per_s
+ * @property {number} bytes_per_s
+ * @property {number} drops_per_s
+ *
+ * @typedef {object} Frame One line of the stream `podwire/map`.
+ * @property {string} heading
+ * @property {string} summary
+ * @property {string} [stale] Why part of the frame is out of date.
+ * @property {import("../view/patch.js").Tree} scene
+ * @property {{sample: import("../view/patch.js").Tree, text: string}[]} [legend]
+ * @property {Finding[]} findings
+ * @property {{at: number, text: string, key: string, level: string}[]} events
+ * @property {{text: string, key: string, expires_at: number}[]} timers
+ * @property {Flow[]} flows
+ * @property {{sources: Endpoint[], targets: Endpoint[]}} endpoints
+ * @property {{key: string, title: string, tables: DetailTable[], actions: Action[]} | null} details
+ * @property {{text: string, action: Action}[]} faults
+ * @property {boolean} can_act
+ */
+
+/** The layers, in the order of their keys 1 to 4. */
+export const LAYERS = [
+  { name: "wire", title: "Wire" },
+  { name: "tunnels", title: "Tunnels" },
+  { name: "control", title: "Control plane" },
+  { name: "traffic", title: "Traffic" },
+];
+
+const NAMES = LAYERS.map(({ name }) => name);
+// A URL omits empty values, so an empty list needs a name.
+const NO_LAYERS = "none";
+
+/** Returns the names of the layers that a URL's query shows. */
+export function layersOf(query) {
+  return NAMES.filter((name) => !query.layers || query.layers.split(",").includes(name));
+}
+
+/** Returns the query's `layers` after one of them is toggled. */
+export function toggledLayers(query, toggled) {
+  const shown = layersOf(query);
+  return NAMES.filter((name) => shown.includes(name) !== (name === toggled)).join() || NO_LAYERS;
+}
+
+/** Returns the query of the stream for a URL's query; `namespace` is "" for all. */
+export function streamQuery(query, namespace) {
+  const found = new URLSearchParams({ layers: layersOf(query).join(), namespace });
+  for (const name of ["selected", "opened", "probe", "step"])
+    if (query[name]) found.set(name, query[name]);
+  return found.toString();
+}
+
+/** Returns the name in a key: `web` for `service/default/web`. */
+export const nameOf = (key) => key.slice(key.lastIndexOf("/") + 1);
+
+/** Returns a rate with at most three digits and a metric prefix, such as `1.2 k`. */
+export function rate(value) {
+  const power = Math.min(3, Math.max(0, Math.floor(Math.log10(value / 0.9995) / 3)));
+  const scaled = value / 1000 ** power;
+  return `${+scaled.toFixed(scaled < 10 ? 1 : 0)} ${["", "k", "M", "G"][power]}`;
+}
+
+/** Returns the time that is left, such as `42 s` or `3:50`. */
+export function countdown(seconds) {
+  const whole = Math.max(0, Math.ceil(seconds));
+  if (whole < 60) return `${whole} s`;
+  if (whole >= 3600) return `${Math.round(whole / 3600)} h`;
+  return `${Math.floor(whole / 60)}:${String(whole % 60).padStart(2, "0")}`;
+}
+
+/**
+ * Returns what a screen reader says when the findings change, or "".
+ *
+ * Causes contain running times and counters, so a finding is identified by its kind and subject.
+ *
+ * @param {Finding[]} before
+ * @param {Finding[]} after
+ */
+export function announcement(before, after) {
+  const missingFrom = (others) => (one) =>
+    !others.some(({ kind, key }) => kind === one.kind && key === one.key);
+  return [
+    ...after.filter(missingFrom(before)).map(({ cause }) => `New finding: ${cause}`),
+    ...before.filter(missingFrom(after)).map(({ cause }) => `Resolved: ${cause}`),
+  ].join(" ");
+}
+
+/**
+ * Returns the index of the point that an arrow key leads to, or -1.
+ *
+ * @param {number[]} from
+ * @param {number[][]} points
+ * @param {number[]} direction
+ */
+export function nearest([x, y], points, [right, down]) {
+  const costs = points.map(([toX, toY]) => {
+    const ahead = (toX - x) * right + (toY - y) * down;
+    const aside = Math.abs((toX - x) * down + (toY - y) * right);
+    return ahead > 1 ? ahead + 3 * aside : Infinity;
+  });
+  const least = Math.min(...costs);
+  return least === Infinity ? -1 : costs.indexOf(least);
+}

@@ -1,0 +1,71 @@
+// The Flows tab: who talks to whom, with rates and drops.
+
+import { nameOf, rate } from "../../model/map.js";
+import { tree } from "../patch.js";
+import { nothing, subject } from "./parts.js";
+
+/**
+ * Returns the content of the tab.
+ *
+ * @param {import("../../model/map.js").Frame} frame
+ * @param {import("./parts.js").Controls} controls
+ * @param {boolean} onlyDrops
+ * @param {(onlyDrops: boolean) => void} onFilter
+ */
+export function flowsTab({ flows }, controls, onlyDrops, onFilter) {
+  const end = (key) => subject(controls, key, nameOf(key));
+  const identity = (flow) => [flow.client, flow.service, flow.server, flow.protocol, flow.port];
+  // Sorted by name, because rows that are sorted by rate would keep changing places.
+  const rows = flows
+    .filter(({ drops_per_s }) => !onlyDrops || drops_per_s > 0)
+    .map((flow) => ({ ...flow, key: identity(flow).join(" ") }))
+    .sort((one, other) => one.key.localeCompare(other.key));
+  const row = (flow) =>
+    tree(
+      "tr",
+      { "data-key": flow.key },
+      tree(
+        "th",
+        { scope: "row" },
+        end(flow.client),
+        " → ",
+        end(flow.server || flow.service),
+        tree(
+          "span",
+          { class: "line soft" },
+          [flow.protocol, flow.port, flow.service && `via ${nameOf(flow.service)}`]
+            .filter(Boolean)
+            .join(" "),
+        ),
+      ),
+      tree(
+        "td",
+        { class: "number" },
+        `${rate(flow.bytes_per_s)}B/s`,
+        tree("span", { class: "line soft" }, `${rate(flow.packets_per_s)}pkt/s`),
+      ),
+      flow.drops_per_s > 0
+        ? tree("td", { class: "number drops" }, `${rate(flow.drops_per_s).trim()}/s`)
+        : tree("td", { class: "number soft" }, "0"),
+    );
+  const head = ["Flow", "Rate", "Drops"].map((title, index) =>
+    tree("th", { scope: "col", class: index > 0 && "number" }, title),
+  );
+  const onchange = ({ target }) => onFilter(target.checked);
+  return [
+    tree(
+      "label",
+      { class: "field" },
+      tree("input", { type: "checkbox", id: "only-drops", checked: onlyDrops, onchange }),
+      "Only flows with drops",
+    ),
+    rows.length
+      ? tree(
+          "table",
+          { class: "compact flows", "aria-label": "Flows" },
+          tree("thead", {}, tree("tr", {}, ...head)),
+          tree("tbody", {}, ...rows.map(row)),
+        )
+      : nothing(onlyDrops ? "No flow has drops." : "No recent traffic."),
+  ];
+}

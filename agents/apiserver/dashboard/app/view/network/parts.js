@@ -1,0 +1,64 @@
+// What the tabs of the side panel share.
+
+import { tree } from "../patch.js";
+
+/**
+ * @typedef {object} Controls What a tab can ask of the page.
+ * @property {string} selected The key of the selection.
+ * @property {(key: string) => void} select
+ * @property {((action: import("../../model/map.js").Action) => void) | null} act Null while no
+ *   action is possible.
+ * @property {(role: "source" | "target", key: string) => void} probe
+ */
+
+/** Returns a titled part of a tab. */
+export const section = (title, ...children) =>
+  tree("section", { "data-key": title, "aria-label": title }, tree("h2", {}, title), ...children);
+
+/** Returns the text that stands in for an empty list. */
+export const nothing = (text) => tree("p", { class: "soft empty" }, text);
+
+/**
+ * Returns a button that selects `key` on the map, or plain text if there is no key.
+ *
+ * @param {Controls} controls
+ */
+export function subject(controls, key, ...children) {
+  if (!key) return tree("span", { class: "subject" }, ...children);
+  const onclick = () => controls.select(key);
+  const current = key === controls.selected && "true";
+  const attributes = { type: "button", class: "subject", "aria-current": current, onclick };
+  return tree("button", attributes, ...children);
+}
+
+/**
+ * Returns an action's equivalent command, with its button if the server performs actions.
+ *
+ * @param {import("../../model/map.js").Action} action
+ * @param {boolean} canAct
+ * @param {Controls} controls
+ */
+export function actionRow(action, canAct, { act }) {
+  const { label, command } = action;
+  const button = {
+    type: "button",
+    "aria-label": `${label}: ${command}`,
+    disabled: !act,
+    onclick: () => act?.(action),
+  };
+  return tree(
+    "div",
+    { class: "action", "data-key": command },
+    canAct ? tree("button", button, label) : tree("span", {}, label),
+    tree("code", {}, command),
+  );
+}
+
+/** Explains why there are no buttons. */
+export const READ_ONLY = tree(
+  "p",
+  { class: "soft hint" },
+  "This map is read-only. Open it with ",
+  tree("code", {}, "podwire ui"),
+  " to enable actions.",
+);

@@ -1,0 +1,52 @@
+// The Details tab: the selection's actions and tables.
+
+import { tree } from "../patch.js";
+import { READ_ONLY, actionRow, nothing, section } from "./parts.js";
+
+/** @param {import("../../model/map.js").DetailTable} table */
+function tableOf({ title, columns, rows }) {
+  if (!rows.length) return section(title, nothing("None."));
+  const cells = (tag, texts) => tree("tr", {}, ...texts.map((text) => tree(tag, {}, String(text))));
+  const table = tree(
+    "table",
+    { class: "compact" },
+    columns.some(Boolean) && tree("thead", {}, cells("th", columns)),
+    tree("tbody", {}, ...rows.map((row) => cells("td", row))),
+  );
+  return section(title, tree("div", { class: "scrolls" }, table));
+}
+
+/**
+ * Returns the content of the tab.
+ *
+ * @param {import("../../model/map.js").Frame} frame
+ * @param {import("./parts.js").Controls} controls
+ */
+export function detailsTab({ details, endpoints, can_act }, controls) {
+  if (!details) {
+    return [
+      nothing(
+        controls.selected
+          ? `There are no details for ${controls.selected}.`
+          : "Select a machine, link, pod or Service on the map.",
+      ),
+    ];
+  }
+  const { key, title, actions, tables } = details;
+  const probe = (role, choices, text) =>
+    can_act &&
+    choices.some((choice) => choice.key === key) &&
+    tree("button", { type: "button", onclick: () => controls.probe(role, key) }, text);
+  return [
+    tree("h2", { class: "selection" }, title),
+    ...actions.map((action) => actionRow(action, can_act, controls)),
+    !can_act && actions.length > 0 && READ_ONLY,
+    tree(
+      "div",
+      { class: "probe-ends" },
+      probe("source", endpoints.sources, "Probe from here"),
+      probe("target", endpoints.targets, "Probe to here"),
+    ),
+    ...tables.map(tableOf),
+  ];
+}

@@ -1,0 +1,62 @@
+// The Status tab: findings, running timers, active faults and events.
+
+import { countdown } from "../../model/map.js";
+import { tree } from "../patch.js";
+import { READ_ONLY, actionRow, nothing, section, subject } from "./parts.js";
+
+const LEVEL_SIGNS = { info: "•", warning: "▲", error: "✕" };
+const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
+
+/**
+ * Returns the content of the tab at the Unix time `now`.
+ *
+ * @param {import("../../model/map.js").Frame} frame
+ * @param {import("./parts.js").Controls} controls
+ * @param {number} now
+ */
+export function statusTab({ findings, timers, faults, events, can_act }, controls, now) {
+  const finding = ({ kind, key, cause, remedy, effects }, index) =>
+    tree(
+      "li",
+      { "data-key": `${kind} ${key}`, "data-kind": kind },
+      tree("span", { class: "ordinal" }, String(index + 1)),
+      subject(controls, key, cause),
+      ...effects.map((effect) => tree("p", { class: "soft" }, effect)),
+      remedy && tree("p", { class: "remedy" }, tree("b", {}, "Remedy "), remedy),
+    );
+  const timer = ({ key, text, expires_at }) =>
+    tree(
+      "li",
+      {},
+      subject(controls, key, text),
+      tree("span", { role: "timer" }, countdown(expires_at - now)),
+    );
+  const fault = ({ text, action }) =>
+    tree("li", { "data-key": text }, text, action && actionRow(action, can_act, controls));
+  const event = ({ at, key, text, level }) =>
+    tree(
+      "li",
+      { "data-key": `${at} ${text}`, "data-level": level },
+      tree("span", { class: "soft clock" }, CLOCK.format(at * 1000)),
+      tree("span", { class: "sign", role: "img", "aria-label": level }, LEVEL_SIGNS[level]),
+      subject(controls, key, text),
+    );
+  const list = (name, items) => tree("ol", { class: name }, ...items);
+  return [
+    section(
+      "Findings",
+      findings.length
+        ? list("findings", findings.map(finding))
+        : tree("p", { class: "healthy" }, "No problems found."),
+    ),
+    timers.length > 0 && section("Running timers", list("timers", timers.map(timer))),
+    faults.length > 0 && section("Active faults", list("faults", faults.map(fault))),
+    section(
+      "Events",
+      events.length
+        ? list("happenings", events.map(event))
+        : nothing("Changes appear here while the map is open."),
+    ),
+    !can_act && READ_ONLY,
+  ];
+}

@@ -1,0 +1,43 @@
+// The toolbar above the map: heading, state of the connection, layers and theme.
+
+import { LAYERS } from "../../model/map.js";
+import { h, setText } from "../elements.js";
+import { themeSwitch } from "../theme.js";
+
+const STATES = {
+  connecting: ["idle", "Connecting"],
+  live: ["good", "Live"],
+  stale: ["busy", "Partly out of date"],
+  lost: ["bad", "Not live"],
+};
+
+/** @param {(layer: string) => void} onToggle */
+export function toolbarView(onToggle) {
+  const heading = h("h1", {}, "Network");
+  const summary = h("p", { class: "soft summary" });
+  const state = h("p", {});
+  const toggles = LAYERS.map(({ name, title }, index) => {
+    const key = String(index + 1);
+    const attributes = { type: "button", "data-layer": name, "aria-keyshortcuts": key };
+    const onclick = () => onToggle(name);
+    return h("button", { ...attributes, onclick }, h("kbd", { "aria-hidden": "true" }, key), title);
+  });
+  const layers = h("div", { class: "layers", role: "group", "aria-label": "Layers" }, toggles);
+  return {
+    element: h("header", { class: "toolbar" }, heading, summary, state, layers, themeSwitch()),
+    /**
+     * @param {import("../../model/map.js").Frame | null} frame
+     * @param {keyof STATES} connection
+     * @param {string[]} shownLayers
+     */
+    update(frame, connection, shownLayers) {
+      setText(heading, frame?.heading ?? "Network");
+      setText(summary, frame?.summary ?? "");
+      const [level, text] = STATES[connection];
+      state.className = `state ${level}`;
+      setText(state, text);
+      for (const toggle of toggles)
+        toggle.ariaPressed = String(shownLayers.includes(toggle.dataset.layer));
+    },
+  };
+}
