@@ -6,6 +6,7 @@ Source: https://chromedevtools.github.io/devtools-protocol/
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import json
 import os
@@ -34,6 +35,15 @@ ARGUMENTS: Final = (
     "--no-first-run",
     "--no-proxy-server",
 )
+KEY_CODES: Final = {
+    "Tab": 9,
+    "Enter": 13,
+    "Escape": 27,
+    "ArrowLeft": 37,
+    "ArrowUp": 38,
+    "ArrowRight": 39,
+    "ArrowDown": 40,
+}
 START_S: Final = 30.0
 WAIT_S: Final = 60.0
 # Evaluated in the page: resolves to the first value that is true.
@@ -163,6 +173,14 @@ class Page:
         }})()""")
         await self.call("Input.insertText", text=text)
 
+    async def press(self, key: str) -> None:
+        """Press and release a character or a key of ``KEY_CODES``."""
+        code = KEY_CODES.get(key) or ord(key.upper())
+        text = "\r" if key == "Enter" else "" if key in KEY_CODES else key
+        event = {"key": key, "windowsVirtualKeyCode": code}
+        await self.call("Input.dispatchKeyEvent", type="keyDown", text=text, **event)
+        await self.call("Input.dispatchKeyEvent", type="keyUp", **event)
+
     async def choose_file(self, selector: str, path: Path) -> None:
         """Give a field a file, as the browser's dialog does."""
         root = await self.call("DOM.getDocument")
@@ -175,10 +193,14 @@ class Page:
         feature = {"name": "prefers-color-scheme", "value": scheme}
         await self.call("Emulation.setEmulatedMedia", features=[feature])
 
-    async def use_width(self, width: int) -> None:
-        """Make the window so wide."""
-        size = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+    async def use_width(self, width: int, height: int = 800, scale: int = 1) -> None:
+        """Resize the window; ``scale`` is the number of device pixels per CSS pixel."""
+        size = {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False}
         await self.call("Emulation.setDeviceMetricsOverride", **size)
+
+    async def screenshot(self) -> bytes:
+        """Return the window's content as a PNG image."""
+        return base64.b64decode((await self.call("Page.captureScreenshot"))["data"])
 
 
 @contextlib.asynccontextmanager
