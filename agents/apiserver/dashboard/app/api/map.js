@@ -4,6 +4,9 @@ import { ApiError, brokenOff, request } from "./client.js";
 import { Pause } from "./pause.js";
 import { lines, stream } from "./stream.js";
 
+// The server sends an empty line after two seconds without a frame.
+const MAX_SILENCE_MS = 6000;
+
 /** Follows one view of the map at a time. The cluster is polled only while a stream is open. */
 export class MapStream {
   #query = "";
@@ -43,18 +46,31 @@ export class MapStream {
 
   async #run(path, signal) {
     const pause = new Pause();
+    let watchdog = 0;
+    signal.addEventListener("abort", () => clearTimeout(watchdog));
     while (!signal.aborted) {
-      let hasFrames = false;
+      let frame = null;
+      let isSilent = false;
+      const expectLine = () => {
+        clearTimeout(watchdog);
+        watchdog = setTimeout(() => {
+          isSilent = true;
+          this.#onError(new ApiError(0, "The server is not responding.", true));
+        }, MAX_SILENCE_MS);
+      };
       const onText = lines((line) => {
-        if (!line || signal.aborted) return;
-        hasFrames = true;
+        if (signal.aborted) return;
+        if (line) frame = JSON.parse(line);
+        if (frame && (line || isSilent)) this.#onFrame(frame);
+        isSilent = false;
         pause.reset();
-        this.#onFrame(JSON.parse(line));
+        expectLine();
       });
+      expectLine();
       try {
         await stream(path, { signal, onText });
         // A server may end a stream that works; only the next attempt shows whether it is gone.
-        if (!hasFrames) throw brokenOff();
+        if (!frame) throw brokenOff();
       } catch (error) {
         if (signal.aborted) return;
         if (!(error instanceof ApiError)) throw error;

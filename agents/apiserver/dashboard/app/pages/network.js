@@ -16,6 +16,7 @@ import { patch } from "../view/patch.js";
 import { probePanel } from "../view/probe.js";
 
 const COUNTDOWN_MS = 500;
+const NOT_FOUND = 404;
 
 export const network = (path, signal) => (path.length ? undefined : new MapPage(signal).element);
 
@@ -62,7 +63,7 @@ class MapPage {
     this.#stream = new MapStream(
       signal,
       (frame) => this.#receive(frame),
-      (error) => this.#interrupt(error?.message ?? ""),
+      (error) => this.#interrupt(error),
     );
     addEventListener("keydown", (event) => this.#press(event), { signal });
     const ticks = setInterval(() => this.#frame?.timers.length && this.#draw(), COUNTDOWN_MS);
@@ -125,7 +126,14 @@ class MapPage {
     this.#draw();
   }
 
-  #interrupt(message) {
+  /** @param {import("../api/client.js").ApiError | null} error */
+  #interrupt(error) {
+    if (error?.code === NOT_FOUND && currentRoute().query.probe) {
+      // The server keeps only its recent probes.
+      this.#change({ probe: "", step: "" });
+      return;
+    }
+    const message = error?.message ?? "";
     this.#interruption = { since: this.#interruption?.since ?? new Date(), message };
     this.#draw();
   }
