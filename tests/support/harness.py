@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import http
 import json
 import os
@@ -19,7 +18,7 @@ from tests.support.apiserver import api_reader
 from tests.support.warm_podwire import WarmPodwire
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
 COMMAND_TIMEOUT_S = 120.0
 # How many times as long as a condition takes is waited before it is asked again.
@@ -94,19 +93,6 @@ class Podwire:
 
     def kubectl(self, *argv: str, check: bool = True, stdin: str | None = None) -> Done:
         return self.run(["kubectl", *argv], check=check, stdin=stdin)
-
-    @contextlib.contextmanager
-    def ui(self, *argv: str) -> Iterator[tuple[str, subprocess.Popen[str]]]:
-        """Run ``podwire ui``; yields the URL that it prints, and its process."""
-        command = [sys.executable, "-m", "podwire", "ui", "--name", self.name, "--no-open", *argv]
-        with subprocess.Popen(command, env=self.env, stdout=subprocess.PIPE, text=True) as process:
-            try:
-                assert process.stdout is not None
-                url = process.stdout.readline().strip()
-                assert url, "podwire ui printed no URL"
-                yield url, process
-            finally:
-                process.terminate()
 
     def status(self) -> dict[str, Any]:
         """What ``podwire status -o json`` says."""
