@@ -19,7 +19,7 @@ from podwire.emulator.net.faults import ProcessFault
 from podwire.emulator.net.topology import Topology
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Object
     from podwire.emulator.host.control.node_state import NodeState
@@ -59,8 +59,21 @@ async def gather(
         _objects(api, status, timeout_s),
         asyncio.gather(*(_inspect(each, transport, timeout_s) for each in machines)),
     )
-    components = [status["controlplane"], status["etcd"], *machines]
-    named = [(machine["name"], state) for machine, state in zip(machines, states, strict=True)]
+    named = {machine["name"]: state for machine, state in zip(machines, states, strict=True)}
+    logs = await dns_logs(api, objects.get("Pod", ()))
+    return evidence_of(status, named, objects, api_error, logs)
+
+
+def evidence_of(
+    status: ClusterStatus,
+    states: Mapping[str, NodeState | str],
+    objects: Mapping[str, Sequence[Object]],
+    api_error: str,
+    logs: Mapping[str, str],
+) -> Evidence:
+    """Combine what was read; ``states`` has each machine's state, or why it does not respond."""
+    components = [status["controlplane"], status["etcd"], *machines_of(status)]
+    named = states.items()
     return Evidence(
         network=status["network"],
         pod_cidr=status.get("pod_cidr") or "",
@@ -68,7 +81,7 @@ async def gather(
         topology=Topology.from_json(status["topology"]) if "topology" in status else Topology(),
         objects=objects,
         api_error=api_error,
-        dns_logs=await _dns_logs(api, objects.get("Pod", ())),
+        dns_logs=logs,
         nodes={name: state for name, state in named if not isinstance(state, str)},
         slow={each["name"]: each["pause_s"] for each in components if each.get("pause_s")},
         healable=frozenset(each["name"] for each in components if each.get("fault")),
@@ -89,7 +102,7 @@ async def _objects(
             lists = await asyncio.gather(
                 *(api.list(each) for each in RESOURCES),
                 api.list(resource.CONFIGMAPS, "kube-system"),
-                *(_list_if_defined(api, each) for each in custom),
+                *(list_if_defined(api, each) for each in custom),
             )
     except TimeoutError:
         return {}, f"the API server has not responded for {timeout_s:.0f} s"
@@ -100,14 +113,15 @@ async def _objects(
     return {kind: found.items for kind, found in zip(kinds, lists, strict=True) if found}, ""
 
 
-async def _list_if_defined(api: RestClient, custom: resource.Resource) -> ObjectList | None:
+async def list_if_defined(api: RestClient, custom: resource.Resource) -> ObjectList | None:
+    """List a custom resource; return None if it is not defined."""
     try:
         return await api.list(custom)
     except ApiError:
         return None
 
 
-async def _dns_logs(api: RestClient, pods: Sequence[Object]) -> dict[str, str]:
+async def dns_logs(api: RestClient, pods: Sequence[Object]) -> dict[str, str]:
     """Return the ends of the logs of the DNS pods that are not ready."""
     logs = {}
     for pod in pods:

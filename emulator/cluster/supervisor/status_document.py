@@ -69,6 +69,7 @@ def status_document(
         "network": plan.spec.network.name,
         "pod_cidr": str(plan.spec.network.pod_cidr),
         "service_cidr": str(plan.spec.service_cidr),
+        "not_ready_after_s": plan.spec.timings.not_ready_after_s,
         "supervisor": {"pid": os.getpid()},
         **({} if lifetime is None else lifetime.status()),
         "etcd": etcd,

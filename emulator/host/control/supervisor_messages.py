@@ -70,6 +70,8 @@ class ClusterStatus(TypedDict):
     network: str
     pod_cidr: str
     service_cidr: str
+    # The time without a heartbeat after which a node becomes NotReady.
+    not_ready_after_s: NotRequired[float]
     # None if the components were started separately.
     supervisor: SupervisorStatus | None
     ends_at: NotRequired[str | None]

@@ -1,0 +1,99 @@
+"""Reads one machine's state for the map, over a connection that stays open."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.base.errors import PodwireError
+from podwire.emulator.host.control.node import NodeClient
+
+if TYPE_CHECKING:
+    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.transport import Connector
+
+# When brief states suffice, every so many are complete anyway.
+COMPLETE_EVERY: Final = 8
+
+
+class WatchedMachine:
+    """The newest state of a machine; at most one request is outstanding."""
+
+    def __init__(self, name: str, address: str, transport: Connector, phase: int) -> None:
+        """``phase`` spreads the complete states of many machines over the polls."""
+        self.name, self.address, self._transport = name, address, transport
+        self._polls = phase
+        self._wanted = asyncio.Event()
+        self._asked_at: float | None = None
+        self._error = ""
+        self.state: NodeState | None = None
+        # The loop's time when ``state`` was read.
+        self.read_at = 0.0
+        self.needs_complete = True
+        self.replied = asyncio.Event()
+
+    def ask(self) -> bool:
+        """Request the state; return False if the previous request is still outstanding."""
+        if self._asked_at is not None:
+            return False
+        self._asked_at = asyncio.get_running_loop().time()
+        self.replied.clear()
+        self._wanted.set()
+        return True
+
+    def error(self, limit_s: float) -> str:
+        """Return why the machine counts as silent, or ""; a response may take ``limit_s``."""
+        now = asyncio.get_running_loop().time()
+        is_late = self._asked_at is not None and now - self._asked_at > limit_s
+        if not self._error and is_late:
+            return f"{self.name} does not respond: its process is stopped or stuck"
+        return self._error
+
+    async def run(self) -> None:
+        """Serve ``ask`` until cancelled, and connect again after a failure."""
+        while True:
+            await self._wanted.wait()
+            try:
+                async with NodeClient(self.address, self._transport) as client:
+                    while True:
+                        await self._wanted.wait()
+                        self.state = await self._read(client)
+                        self.read_at = asyncio.get_running_loop().time()
+                        self._finish("")
+            except (PodwireError, OSError) as error:
+                self.state = None
+                self._finish(str(error))
+
+    def _finish(self, error: str) -> None:
+        self._error, self._asked_at = error, None
+        self._wanted.clear()
+        self.replied.set()
+
+    async def _read(self, client: NodeClient) -> NodeState:
+        self._polls += 1
+        last = self.state
+        if last is not None and not self.needs_complete and self._polls % COMPLETE_EVERY:
+            brief = await client.inspect(brief=True)
+            if _outline(brief) == _outline(last):
+                root = last["namespaces"][0].copy()
+                fresh = brief["namespaces"][0]
+                root["devices"], root["drops"] = fresh["devices"], fresh["drops"]
+                return {**last, "namespaces": [root, *last["namespaces"][1:]]}
+        self.needs_complete = False
+        return await client.inspect()
+
+
+def _outline(state: NodeState) -> object:
+    """Return the part of a brief state whose change calls for a complete one."""
+    root = state["namespaces"][0]
+    omitted = ("namespaces", "sessions", "proxy")
+    return (
+        {name: value for name, value in state.items() if name not in omitted},
+        [
+            (d["name"], d["up"], d["mtu"], d["addresses"], d["qdisc_effect"])
+            for d in root["devices"]
+        ],
+        root["sysctls"],
+        state["proxy"]["version"],
+        sorted((each["address"], each["state"]) for each in state["sessions"] if not each["up"]),
+    )
