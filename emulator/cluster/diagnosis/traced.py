@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from podwire.emulator.cluster.client.trace_text import last_seen
+from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
 from podwire.emulator.cluster.diagnosis.core.finding import Depth
 from podwire.emulator.cluster.diagnosis.core.path import short_path
 from podwire.emulator.cluster.diagnosis.core.text import render
@@ -33,6 +34,8 @@ class Traced:
     hidden_comments: str = ""
     # Injected faults that leave no step, and what was not tried.
     notes: Sequence[str] = ()
+    # After a delivery, it has only the machines that the probes passed.
+    evidence: Evidence = field(default_factory=Evidence, repr=False)
 
     @property
     def delivered(self) -> bool:

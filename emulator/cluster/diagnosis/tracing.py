@@ -84,7 +84,7 @@ async def trace(
         await _check_that_it_exists(targets, wanted, attempt, finding)
     notes += [each async for each in _unseen_faults(injector, attempt)]
     hidden = networks.find(status["network"]).hidden_comments if status["network"] else ""
-    return Traced(attempt, probes, pods, finding, hidden, notes)
+    return Traced(attempt, probes, pods, finding, hidden, notes, evidence)
 
 
 class _NoApi:

@@ -187,8 +187,8 @@ class _Builder:
 
     def _rewrite(self, previous: Step, step: Step, later: Sequence[Step]) -> str:
         rule, header = previous["rule"], step["header"]
-        found = rule and (_SERVICE.search(rule["comment"]) or _SERVICE.search(rule["chain"]))
-        who = f"Service {found[1].removeprefix('default/')}" if found else "destination NAT"
+        found = rule and service_of(rule)
+        who = f"Service {found.removeprefix('default/')}" if found else "destination NAT"
         arrivals = (each for each in later if each["event"] == "deliver" and not each["outer"])
         pod = next(map(self._pod, arrivals), "")
         change = f"{destination_of(previous['header'])} becomes {destination_of(header)}"
@@ -311,6 +311,12 @@ def _packet(header: Header) -> str:
         return f"ICMP {header['flags']}"
     name = _PACKETS.get(header["flags"]) or f"({header['length']} bytes)"
     return f"{protocol} {name}"
+
+
+def service_of(rule: MatchedRule) -> str:
+    """Return the Service to which a rule of kube-proxy belongs, as NAMESPACE/NAME, or ""."""
+    found = _SERVICE.search(rule["comment"]) or _SERVICE.search(rule["chain"])
+    return found[1] if found else ""
 
 
 def route_text(route: ChosenRoute) -> str:

@@ -34,8 +34,7 @@ def render(
     ``pods`` has the names of pods by their network namespaces.  ``notes`` are shown above the
     result.  Rules' comments that match the regular expression ``hidden_comments`` are omitted.
     """
-    client, target = attempt.client, attempt.destination
-    blocks = [[f"{client.label} → {target.label} ({_PROTOCOLS[target.protocol]})"]]
+    blocks = [[heading(attempt)]]
     if verbose:
         for each in attempt.exchanges:
             port = f":{each.port}" if each.port else ""
@@ -43,10 +42,16 @@ def render(
             steps = trace_text.render(each.steps, pods, verbose=True)
             blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
     blocks.append([*_lines(short_path(attempt, pods), hidden_comments)])
-    ending = {"Result": result + _measurements(attempt), "Cause": cause, "Remedy": remedy}
+    ending = {"Result": result + measurements(attempt), "Cause": cause, "Remedy": remedy}
     blocks.append([f"Note:   {note}" for note in notes])
     blocks.append([f"{name + ':':<7} {text}" for name, text in ending.items() if text])
     return "\n\n".join("\n".join(block) for block in blocks if block)
+
+
+def heading(attempt: Attempt) -> str:
+    """Return the two ends and the protocol."""
+    target = attempt.destination
+    return f"{attempt.client.label} → {target.label} ({_PROTOCOLS[target.protocol]})"
 
 
 def _lines(stages: Sequence[Stage], hidden_comments: str) -> Iterator[str]:
@@ -67,7 +72,7 @@ def _place(stage: Stage) -> str:
     return f"{stage['node']}/{stage['pod']}" if stage["pod"] else stage["node"]
 
 
-def _measurements(attempt: Attempt) -> str:
+def measurements(attempt: Attempt) -> str:
     """Return the latency, the endpoints and the loss in parentheses, or ""."""
     connects = [each for each in attempt.exchanges if each.purpose == "connect"]
     times = [each.round_trip_s for each in connects if each.round_trip_s is not None]

@@ -1,12 +1,273 @@
-// The Probe tab of the map.
+// The Probe tab of the map: sends a real probe and steps through its stages.
 
-import { h } from "./elements.js";
+import { request } from "../api/client.js";
+import { commandOf, namespaceOf } from "../model/probe.js";
+import { h, setText } from "./elements.js";
+import { currentRoute } from "./links.js";
+import { resultView, stageView } from "./stages.js";
 
-/** @param {{signal: AbortSignal, show: (changes: {probe?: string, step?: string}) => void}} _page */
-export function probePanel(_page) {
+const PLAY_MS = 1800;
+const STEP_KEYS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
+
+/**
+ * @typedef {{probe?: string, step?: string}} Changes
+ * @typedef {{key: string, label: string}} Endpoint
+ * @typedef {{id: string, command: string, report: import("../model/probe.js").Report}} Probe
+ */
+
+/** @type {Probe | null} The last probe, which outlives a visit to another page. */
+let kept = null;
+
+/** @param {{signal: AbortSignal, show: (changes: Changes) => void}} page */
+export const probePanel = ({ signal, show }) => new ProbePanel(signal, show);
+
+/** Returns a text field with a list of suggestions. */
+function endpointField(role, title, placeholder, oninput) {
+  const [id, listId] = [`probe-${role}`, `probe-${role}s`];
+  const plain = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+  const input = h("input", { id, list: listId, placeholder, required: true, oninput, ...plain });
+  const list = h("datalist", { id: listId });
+  /** @type {Endpoint[]} */
+  let endpoints = [];
+  let chosen = "";
   return {
-    element: h("p", { class: "soft empty" }, "Run podwire trace to follow a probe."),
-    update(_frame) {},
-    choose(_role, _key) {},
+    input,
+    parts: [h("label", { for: id }, title), input, list],
+    /** Returns the endpoint whose label is in the field, if there is one. */
+    endpoint() {
+      const named = endpoints.filter(({ label }) => label === input.value.trim());
+      return named.find(({ key }) => key === chosen) ?? named[0];
+    },
+    /** @param {Endpoint[]} offered */
+    offer(offered) {
+      if (JSON.stringify(offered) === JSON.stringify(endpoints)) return;
+      endpoints = offered;
+      list.replaceChildren(...offered.map(({ label }) => h("option", { value: label })));
+    },
+    choose(key) {
+      chosen = key;
+      input.value = endpoints.find((each) => each.key === key)?.label ?? key.split("/").at(-1);
+    },
   };
+}
+
+class ProbePanel {
+  /** @type {number | null} The index of the current stage; null shows the whole path. */
+  #step = null;
+  /** @type {ReturnType<typeof setInterval> | undefined} */
+  #playing;
+  #isSending = false;
+  #canAct = false;
+  #hasFrame = false;
+  #signal;
+  #show;
+
+  #fields = {
+    source: endpointField("source", "From", "Pod or node", () => this.#drawForm()),
+    target: endpointField("target", "To", "Service:port, pod, IP or URL", () => this.#drawForm()),
+  };
+  #udp = h("input", { type: "checkbox", id: "probe-udp", onchange: () => this.#drawForm() });
+  #send = h("button", { type: "submit", class: "main", id: "probe-send" });
+  #command = h("code", { id: "probe-command" });
+  #hint = h("p", { class: "soft hint" });
+  #error = h("p", { class: "notice bad", role: "alert", hidden: true });
+  #result = h("div", { role: "status" });
+  #previous = this.#button("previous", "←", "Previous stage", () => this.#move(-1));
+  #next = this.#button("next", "→", "Next stage", () => this.#move(1));
+  #play = this.#button("play", "Play", null, () => this.#togglePlay());
+  #position = h("span", { class: "soft", id: "probe-position", "aria-live": "polite" });
+  #controls = h(
+    "div",
+    { class: "probe-controls", role: "group", "aria-label": "Stages" },
+    [this.#previous, this.#play, this.#next, this.#position],
+    this.#button("clear", "Clear", "Clear the probe", () => this.#clear()),
+  );
+  #stages = h("ol", { class: "probe-stages" });
+
+  /**
+   * @param {AbortSignal} signal
+   * @param {(changes: Changes) => void} show
+   */
+  constructor(signal, show) {
+    this.#signal = signal;
+    this.#show = show;
+    const { source, target } = this.#fields;
+    const onsubmit = (event) => {
+      event.preventDefault();
+      this.#submit();
+    };
+    const row = h("div", { class: "probe-send" }, this.#send, h("label", {}, this.#udp, " UDP"));
+    this.element = h(
+      "div",
+      { class: "probe" },
+      h("form", { onsubmit }, source.parts, target.parts, row),
+      [this.#command, this.#hint, this.#error, this.#result, this.#controls, this.#stages],
+    );
+    addEventListener("keydown", (event) => this.#press(event), { signal });
+    addEventListener("click", (event) => this.#click(event), { signal, capture: true });
+    signal.addEventListener("abort", () => clearInterval(this.#playing));
+    const { probe, step } = currentRoute().query;
+    if (kept?.id !== probe) kept = null;
+    if (kept?.report.stages[Number(step || NaN)]) this.#step = Number(step);
+    this.#drawProbe();
+  }
+
+  /** @param {{can_act: boolean, endpoints: {sources: Endpoint[], targets: Endpoint[]}}} frame */
+  update({ can_act: canAct, endpoints }) {
+    // After a reload, the URL names a probe whose stages this page no longer has.
+    if (!this.#hasFrame && !kept && currentRoute().query.probe) this.#clear();
+    this.#hasFrame = true;
+    this.#canAct = canAct;
+    this.#fields.source.offer(endpoints.sources);
+    this.#fields.target.offer(endpoints.targets);
+    this.#drawForm();
+  }
+
+  /**
+   * Fills in one end with a selection of the map.
+   *
+   * @param {"source" | "target"} role
+   */
+  choose(role, key) {
+    this.#fields[role].choose(key);
+    this.#drawForm();
+    const empty = Object.values(this.#fields).find(({ input }) => !input.value);
+    (empty?.input ?? this.#send).focus();
+  }
+
+  #button(name, text, label, onclick) {
+    return h("button", { type: "button", id: `probe-${name}`, "aria-label": label, onclick }, text);
+  }
+
+  #request() {
+    const { source, target } = this.#fields;
+    const keys = [source.endpoint()?.key, target.endpoint()?.key];
+    return {
+      source: source.input.value.trim(),
+      target: target.input.value.trim(),
+      udp: this.#udp.checked,
+      namespace: namespaceOf(keys, currentRoute().query.namespace),
+    };
+  }
+
+  async #submit() {
+    if (this.#isSending || !this.#canAct) return;
+    this.#clear();
+    this.#isSending = true;
+    this.#drawForm();
+    try {
+      const body = JSON.stringify(this.#request());
+      const options = { body, type: "application/json", signal: this.#signal };
+      kept = await request("POST", "podwire/probes", options);
+      this.#isSending = false;
+      this.#drawProbe();
+      this.#go(null);
+      if (this.element.contains(document.activeElement)) this.#next.focus();
+    } catch (error) {
+      if (this.#signal.aborted) return;
+      this.#isSending = false;
+      setText(this.#error, error.message);
+      this.#error.hidden = false;
+      this.#drawForm();
+    }
+  }
+
+  #clear() {
+    kept = null;
+    this.#error.hidden = true;
+    this.#pause();
+    this.#drawProbe();
+    this.#go(null);
+  }
+
+  /** Makes a stage the current one, here and on the map. */
+  #go(step) {
+    this.#step = step;
+    this.#drawStep();
+    this.#show({ probe: kept?.id ?? "", step: String(step ?? "") });
+    if (step !== null) this.#stages.children[step].scrollIntoView({ block: "nearest" });
+  }
+
+  /** Steps forward or back; the whole path lies between the last stage and the first. */
+  #advance(by) {
+    const count = this.#stages.children.length;
+    const step = ((this.#step ?? count) + by + count + 1) % (count + 1);
+    this.#go(step === count ? null : step);
+  }
+
+  #move(by) {
+    this.#pause();
+    this.#advance(by);
+  }
+
+  #pause() {
+    clearInterval(this.#playing);
+    this.#playing = undefined;
+    setText(this.#play, "Play");
+  }
+
+  #togglePlay() {
+    if (this.#playing) return this.#pause();
+    const isLast = () => this.#step === this.#stages.children.length - 1;
+    const tick = () => {
+      this.#advance(1);
+      if (isLast()) this.#pause();
+    };
+    if (isLast()) this.#step = null;
+    setText(this.#play, "Pause");
+    this.#playing = setInterval(tick, PLAY_MS);
+    tick();
+  }
+
+  /** The arrow keys step, unless the focus is on something that uses them. */
+  #press(event) {
+    const by = STEP_KEYS[event.key];
+    const isModified = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
+    if (!by || !kept || isModified || event.defaultPrevented) return;
+    const isInside = this.element.closest("[role=tabpanel]")?.contains(event.target);
+    if (isInside ? event.target.closest("input") : event.target !== document.body) return;
+    event.preventDefault();
+    this.#move(by);
+  }
+
+  /** Handles a click on a stage's heading here, or on its number on the map. */
+  #click(event) {
+    const step = event.target.closest?.(".probe-badge, .stage-heading")?.dataset.step;
+    if (step === undefined || !kept) return;
+    event.stopPropagation();
+    this.#pause();
+    this.#go(Number(step) === this.#step ? null : Number(step));
+  }
+
+  #drawForm() {
+    const asked = this.#request();
+    const isComplete = Boolean(asked.source && asked.target);
+    setText(this.#command, isComplete ? commandOf(asked) : (kept?.command ?? ""));
+    setText(this.#send, this.#isSending ? "Probing…" : "Send probe");
+    this.#send.disabled = !this.#canAct;
+    const hint = this.#canAct
+      ? "Type or choose both ends, or select them on the map. Without a port, the probe is a ping."
+      : "This map is read-only. Run the command in a terminal, or open the map with podwire ui.";
+    setText(this.#hint, hint);
+    this.#hint.hidden = Boolean(kept);
+  }
+
+  #drawProbe() {
+    this.#result.replaceChildren(...(kept ? [resultView(kept.report)] : []));
+    this.#stages.replaceChildren(...(kept?.report.stages ?? []).map(stageView));
+    this.#controls.hidden = !this.#stages.children.length;
+    this.#drawForm();
+    this.#drawStep();
+  }
+
+  #drawStep() {
+    const items = [...this.#stages.children];
+    for (const [index, item] of items.entries()) {
+      item.ariaCurrent = index === this.#step ? "step" : null;
+      item.children[0].ariaExpanded = String(index === this.#step);
+    }
+    const count = items.length;
+    const all = count === 1 ? "1 stage" : `${count} stages`;
+    setText(this.#position, this.#step === null ? all : `${this.#step + 1} of ${count}`);
+  }
 }

@@ -1,0 +1,1 @@
+"""A probe on the map: its way, the overlay that draws it, and the files of ``podwire trace``."""
