@@ -10,13 +10,15 @@ from podwire.emulator.kube.apimachinery.kinds.core.pod import EVICTION_TOLERATIO
 from podwire.etcd.core.access import NO_ACCESS, EtcdAccess
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
+    from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 
     from podwire.emulator.base.eras import ApiServerBehavior
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.net.events import Event
 
     TopologyEvents = Callable[[], AsyncGenerator[Event]]
+    # Takes a URL's query.
+    MapFrames = Callable[[Mapping[str, Sequence[str]]], AsyncGenerator[Mapping[str, Any]]]
 
 # The real server's default of --max-request-body-bytes (3 MiB).
 MAX_BODY_BYTES: Final = 3 * 1024 * 1024
@@ -46,6 +48,8 @@ MAX_WATCH_BACKLOG: Final = 10_000
 BOOKMARK_PERIOD_S: Final = 60.0
 # Streams the emulated network's events; the user must be allowed to watch all nodes and pods.
 TOPOLOGY_PATH: Final = "/podwire/topology"
+# Streams the live map, with the same permissions.
+MAP_PATH: Final = "/podwire/map"
 # How often a watch without events checks whether its client is still connected.
 WATCH_LIVENESS_S: Final = 15.0
 # A watch without timeoutSeconds lasts this long to twice this long (--min-request-timeout).
@@ -157,5 +161,7 @@ class ApiServerConfig:
     component_key: str = field(default="", repr=False)
     # The source of TOPOLOGY_PATH; None for a server outside a Podwire cluster.
     topology_events: TopologyEvents | None = None
+    # The source of MAP_PATH, likewise.
+    map_frames: MapFrames | None = None
     # Returns warnings about the parts of an object of a kind that the cluster's network ignores.
     not_emulated: Callable[[str, Object], tuple[str, ...]] = lambda kind, obj: ()

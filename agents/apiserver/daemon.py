@@ -199,6 +199,7 @@ async def serve_at(
         has_old_proxy=config.behavior.has_proxy_prefix,
         gate=gate,
         topology_events=config.topology_events,
+        map_frames=config.map_frames,
     )
     trust = _trust(config)
     async with asyncio.TaskGroup() as group:

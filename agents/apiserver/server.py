@@ -7,7 +7,7 @@ import functools
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.apiserver.authentication.authenticator import ANONYMOUS, user_object
-from podwire.agents.apiserver.config import TOPOLOGY_PATH
+from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
 from podwire.agents.apiserver.handlers import health, subresources
 from podwire.agents.apiserver.handlers.batches import serve_batch
 from podwire.agents.apiserver.handlers.computed import Computed
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.aggregation.services import Aggregation
     from podwire.agents.apiserver.authentication.authenticator import Authenticator
     from podwire.agents.apiserver.authentication.tokens import ServiceAccountTokens
-    from podwire.agents.apiserver.config import TopologyEvents, UserInfo
+    from podwire.agents.apiserver.config import MapFrames, TopologyEvents, UserInfo
     from podwire.agents.apiserver.handlers.discovery import Discovery
     from podwire.agents.apiserver.handlers.rest import Rest
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
@@ -84,12 +84,14 @@ class ApiServer:
         has_old_proxy: bool = False,
         gate: Gate | None = None,
         topology_events: TopologyEvents | None = None,
+        map_frames: MapFrames | None = None,
     ) -> None:
         """Without a ``gate``, every authenticated user may do everything."""
         self._rest = rest
         self._has_old_proxy = has_old_proxy
         self._gate = gate
         self._topology_events = topology_events
+        self._map_frames = map_frames
         self._registry = registry
         self._definitions = definitions
         self._discovery = discovery
@@ -207,6 +209,11 @@ class ApiServer:
 
                 self._only_get(request)
                 return await topology.serve(request, self._topology_events)
+            case _ if request.path == MAP_PATH and self._map_frames is not None:
+                from podwire.agents.apiserver.dashboard import live_map
+
+                self._only_get(request)
+                return await live_map.serve(request, self._map_frames)
             case ["api", version, *rest]:
                 return await self._resource(request, user, "", version, rest)
             case ["apis", group, version, *rest]:

@@ -71,6 +71,7 @@ SUBCOMMANDS: Final = {
     "run": "run a host program as a pod",
     "trace": "send one probe packet and show every hop it takes",
     "diagnose": "list the problems of a cluster's network, the most likely root cause first",
+    "ui": "open the dashboard and its live map of the network in a browser",
     "capture": "capture the packets of an interface to a pcapng file",
     "cut": "partition nodes, clients or pods, or drop a percentage of their packets",
     "impair": "add latency, loss, a rate limit or other impairments to a link",

@@ -1,5 +1,5 @@
 """The dashboard at ``/ui``: a browser's application, and the server of its files.
 
-The application is in ``app/``.  It uses only the Kubernetes API, with the credentials of the
-request: those of ``kubectl proxy``.
+The application is in ``app/``.  It uses the Kubernetes API and the streams below ``/podwire``, with
+the credentials of ``kubectl proxy`` or ``podwire ui``.
 """

@@ -26,12 +26,17 @@ MAX_STREAM_S: Final = 300
 SNAPSHOT_TIMEOUT_S: Final = 10.0
 
 
-async def serve(request: Request, subscribe: TopologyEvents) -> web.StreamResponse:
-    """Stream events for at most ``timeoutSeconds``; StatusError 503 if there is no snapshot."""
+def duration_s(request: Request) -> int:
+    """Return how long a stream lasts; raises StatusError 400 for a bad ``timeoutSeconds``."""
     text = request.query.get("timeoutSeconds") or "0"
     if not (text.isascii() and text.isdigit() and len(text) < 10):
         raise bad_request(f"timeoutSeconds: expected a number of seconds, got {text!r}")
-    timeout_s = min(int(text) or MAX_STREAM_S, MAX_STREAM_S)
+    return min(int(text) or MAX_STREAM_S, MAX_STREAM_S)
+
+
+async def serve(request: Request, subscribe: TopologyEvents) -> web.StreamResponse:
+    """Stream events for at most ``timeoutSeconds``; StatusError 503 if there is no snapshot."""
+    timeout_s = duration_s(request)
     async with contextlib.aclosing(subscribe()) as source:
         try:
             async with asyncio.timeout(SNAPSHOT_TIMEOUT_S):

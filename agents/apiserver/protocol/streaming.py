@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 # Its value means nothing; who sets it adds SameSite=Strict.
 SAME_SITE_COOKIE: Final = "podwire-dashboard"
+# The dashboard offers this WebSocket subprotocol together with the token of ``podwire ui``.
+SUBPROTOCOL: Final = "podwire"
 # Clients only listen; a message of theirs is a ping or the end.
 MAX_MESSAGE_BYTES: Final = 4096
 
@@ -77,7 +79,10 @@ async def _over_websocket(
 ) -> web.StreamResponse:
     """One message for each line of text, or for each piece of other data."""
     socket = web.WebSocketResponse(
-        heartbeat=WATCH_LIVENESS_S, compress=False, max_msg_size=MAX_MESSAGE_BYTES
+        heartbeat=WATCH_LIVENESS_S,
+        compress=False,
+        max_msg_size=MAX_MESSAGE_BYTES,
+        protocols=(SUBPROTOCOL,),
     )
     await socket.prepare(request)
 

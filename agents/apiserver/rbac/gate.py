@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.agents.apiserver.authentication.authenticator import user_object
-from podwire.agents.apiserver.config import TOPOLOGY_PATH
+from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
 from podwire.agents.apiserver.rbac.core import reviews
 from podwire.agents.apiserver.rbac.core.attributes import Attributes, attributes_of, forbidden_error
 from podwire.agents.apiserver.rbac.core.defaults import MASTERS
@@ -49,7 +49,7 @@ class Gate:
     async def admit(self, request: Request, user: UserInfo) -> UserInfo:
         """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
         attributes = attributes_of(request.method, request.path, request.query)
-        is_topology = request.path == TOPOLOGY_PATH
+        is_topology = request.path in (TOPOLOGY_PATH, MAP_PATH)
         if is_topology:
             attributes = Attributes("watch", "", "nodes")
         wanted = impersonation(request.headers.items())

@@ -417,6 +417,7 @@ def _next_steps(plan: ClusterPlan, lifetime: Lifetime, took_s: float) -> str:
         f"  podwire exec{name} {first.spec.name} -- ip route\n"
         f"  etcdctl get --prefix {network.etcd_prefix}\n"
         f"{hints}"
+        f"  podwire ui{name}   # opens a live map of the network\n"
         f"  podwire stop{name}   # and 'podwire start{name}' resumes it\n"
         f"  podwire down{name}\n{notes}"
     )

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
     from podwire.agents.node.system_pods.manifests import SystemPod
     from podwire.emulator.cluster.components.controlplane import ControlPlaneConfig
+    from podwire.emulator.cluster.map.source import MapSource
     from podwire.emulator.cluster.spec.plan import ClusterPlan
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.net.events import Event
@@ -95,6 +96,13 @@ def _topology_events(cluster: str) -> AsyncGenerator[Event]:
     return events_of(cluster)
 
 
+@functools.cache
+def _map_source(cluster: str) -> MapSource:
+    from podwire.emulator.cluster.map.source import MapSource
+
+    return MapSource(cluster)
+
+
 def kubeconfig(plan: ClusterPlan, credentials: Credentials, user: str) -> KubeConfig:
     """The access to the API server of a component that is the user ``user``."""
     ca_pem = credentials.ca.read_text()
@@ -143,6 +151,7 @@ def controlplane_config(plan: ClusterPlan, credentials: Credentials) -> ControlP
         evict_after_s=plan.spec.timings.evict_after_s,
         rbac=plan.spec.rbac,
         topology_events=functools.partial(_topology_events, plan.spec.name),
+        map_frames=lambda query: _map_source(plan.spec.name).frames(query),
         component_key=credentials.token(NODE),
         accounts={plan.spec.network.account: tuple(network.rules)} if network.rules else {},
     )

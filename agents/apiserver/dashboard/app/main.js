@@ -1,5 +1,6 @@
 // Starts the dashboard: shows the view that the address names.
 
+import { isAdmitted } from "./api/client.js";
 import { h, isShortcut } from "./view/elements.js";
 import { makeFrame } from "./view/frame.js";
 import { currentRoute } from "./view/links.js";
@@ -30,7 +31,13 @@ function show() {
   shown = page;
 }
 
-addEventListener("hashchange", show);
+function explainToken() {
+  const text =
+    "This page needs a token. Open the URL that “podwire ui” printed in its terminal, " +
+    "or run “podwire ui” again.";
+  frame.main.replaceChildren(h("section", {}, h("h1", {}, "Token required"), notice(text)));
+}
+
 addEventListener("keydown", (event) => {
   if (event.key !== "/" || !isShortcut(event)) return;
   const search = document.getElementById("search");
@@ -40,4 +47,9 @@ addEventListener("keydown", (event) => {
 });
 restoreTheme();
 runAges();
-show();
+if (await isAdmitted()) {
+  addEventListener("hashchange", show);
+  show();
+} else {
+  explainToken();
+}

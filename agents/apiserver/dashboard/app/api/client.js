@@ -1,5 +1,7 @@
 // Requests to the Kubernetes API, with the credentials of whoever serves this page.
 
+import { forgetToken, keepToken, token } from "./token.js";
+
 // This file is at ui/api/ of the API's root, below whatever prefix a proxy has.
 const ROOT = new URL("../../", import.meta.url);
 
@@ -38,6 +40,7 @@ async function errorOf(response) {
 export async function send(method, path, { body, type, signal, accept = "application/json" } = {}) {
   const headers = { Accept: accept };
   if (type) headers["Content-Type"] = type;
+  if (token()) headers.Authorization = `Bearer ${token()}`;
   let response;
   try {
     response = await fetch(addressOf(path), { method, headers, body, signal });
@@ -57,4 +60,20 @@ export async function request(method, path, options) {
   } catch {
     throw brokenOff();
   }
+}
+
+/** Whether the server accepts this page's token, or needs none; true if it does not respond. */
+export async function isAdmitted() {
+  try {
+    await send("GET", "livez/ping", { accept: "*/*" });
+  } catch (error) {
+    if (error instanceof ApiError && error.code === 401) {
+      if (!token()) return false;
+      // It may be left from an earlier server on this port.
+      forgetToken();
+      return isAdmitted();
+    }
+  }
+  keepToken();
+  return true;
 }

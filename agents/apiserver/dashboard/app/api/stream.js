@@ -1,6 +1,7 @@
 // Responses that go on, as pieces of text: watches and logs.
 
 import { addressOf, brokenOff, send } from "./client.js";
+import { token } from "./token.js";
 
 // For so long no other WebSocket is tried after the way to the server allowed none.
 const WITHOUT_MS = 60_000;
@@ -42,7 +43,8 @@ function overWebSocket(path, signal, onOpen, onText) {
   return new Promise((resolve) => {
     let socket;
     try {
-      socket = new WebSocket(address);
+      // A page cannot set the headers of a WebSocket, and a URL may be logged.
+      socket = new WebSocket(address, token() ? ["podwire", `bearer.${token()}`] : []);
     } catch {
       // The browser allows none here.
       resolve(false);

@@ -1,0 +1,41 @@
+"""Injects and heals faults by running the ``podwire`` command that the page shows."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from subprocess import DEVNULL, PIPE
+from typing import Final
+
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.ui.commands import action_arguments, command_line
+
+# 'podwire heal' waits until the machines are ready again.
+TIMEOUT_S: Final = 300.0
+USAGE_EXIT_CODE: Final = 2
+
+
+async def act(cluster: str, body: bytes) -> dict[str, str]:
+    """Run an action; return its command and output, or raise the command's error."""
+    arguments = action_arguments(body, cluster)
+    command = command_line(arguments)
+    # -P: a directory named podwire in the working directory is not this program.
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, "-P", "-m", "podwire", *arguments, stdin=DEVNULL, stdout=PIPE, stderr=PIPE
+    )
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            output, errors = await process.communicate()
+    except TimeoutError:
+        raise PodwireError(f"'{command}' did not finish within {TIMEOUT_S:.0f} s") from None
+    finally:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                process.terminate()
+            await process.wait()
+    if process.returncode:
+        text = errors.decode(errors="replace").strip().removeprefix("podwire: ")
+        kind = UsageError if process.returncode == USAGE_EXIT_CODE else PodwireError
+        raise kind(text or f"'{command}' exited with code {process.returncode}")
+    return {"command": command, "text": (errors + output).decode(errors="replace").strip()}

@@ -1,0 +1,176 @@
+"""Routes the requests of ``podwire ui``."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import logging
+import os
+import secrets
+import socket
+import traceback
+from typing import TYPE_CHECKING, Any, Final
+
+from aiohttp import web
+
+from podwire.agents.apiserver.config import MAP_PATH, TOPOLOGY_PATH
+from podwire.agents.apiserver.dashboard import files, live_map, topology
+from podwire.agents.apiserver.protocol.request import Request
+from podwire.emulator.base.errors import PodwireError, UsageError
+from podwire.emulator.cluster.client.topology import events_of
+from podwire.emulator.cluster.map.source import MapSource, view_of
+from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, no_such_path
+from podwire.emulator.ui.access import ADDRESS, Access, token_of
+from podwire.emulator.ui.actions import act
+from podwire.emulator.ui.probes import Probes
+from podwire.emulator.ui.proxy import Proxy
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
+
+# Requests in progress that have the token, including streams.
+MAX_REQUESTS: Final = 256
+# Actions and probes in progress.
+MAX_JOBS: Final = 8
+SHUTDOWN_TIMEOUT_S: Final = 0.1
+TOKEN_BYTES: Final = 24
+
+
+class Handler:
+    """Checks and serves the requests for one cluster."""
+
+    def __init__(self, cluster: str, access: Access) -> None:
+        self._access = access
+        self._source = MapSource(cluster, can_act=True)
+        self._proxy = Proxy(self._source)
+        self._probes = Probes(self._source)
+        self._requests = 0
+        self._jobs: set[asyncio.Task[Any]] = set()
+
+    async def aclose(self) -> None:
+        """Cancel the actions and probes in progress, and close the connections to the cluster."""
+        for job in self._jobs:
+            job.cancel()
+        await asyncio.gather(*self._jobs, return_exceptions=True)
+        await self._proxy.aclose()
+        await self._source.aclose()
+
+    async def handle(self, http: web.BaseRequest) -> web.StreamResponse:
+        """Serve a request; errors become Kubernetes Status objects."""
+        try:
+            return await self._admit(Request.from_http(http))
+        except StatusError as error:
+            return _failure(error)
+        except UsageError as error:
+            return _failure(bad_request(str(error)))
+        except PodwireError as error:
+            return _failure(StatusError(409, "Conflict", str(error)))
+        except ConnectionError:
+            raise
+        except Exception:
+            traceback.print_exc()
+            raise
+
+    async def _admit(self, request: Request) -> web.StreamResponse:
+        self._access.check_site(request.headers)
+        parts = [each for each in request.path.split("/") if each]
+        if parts[:1] == ["ui"]:
+            return self._file(request, parts[1:])
+        if not parts:
+            return web.Response(status=307, headers={"Location": "/ui/"})
+        self._access.check_token(token_of(request.headers))
+        if self._requests >= MAX_REQUESTS:
+            raise _too_many(f"{MAX_REQUESTS} requests are in progress; close some pages")
+        self._requests += 1
+        try:
+            return await self._route(request, parts)
+        finally:
+            self._requests -= 1
+
+    def _file(self, request: Request, parts: Sequence[str]) -> web.StreamResponse:
+        """Serve the application's files, which contain nothing about the cluster."""
+        _require(request, "GET")
+        response = files.serve(request, parts)
+        # The API server's cookie would be sent to every other port.
+        response.headers.popall("Set-Cookie", None)
+        if "token" in request.query:
+            response.headers["Cache-Control"] = "no-store"
+        return response
+
+    async def _route(self, request: Request, parts: Sequence[str]) -> web.StreamResponse:
+        cluster = self._source.cluster
+        match parts:
+            case _ if request.path == MAP_PATH:
+                _require(request, "GET")
+                return await live_map.serve(request, self._frames)
+            case _ if request.path == TOPOLOGY_PATH:
+                _require(request, "GET")
+                return await topology.serve(request, functools.partial(events_of, cluster))
+            case ["livez", "ping"]:
+                # The page checks its token here, also while the API server is down.
+                return web.Response(text="ok")
+            case ["podwire", "actions"]:
+                return await self._run(request, functools.partial(act, cluster))
+            case ["podwire", "probes"]:
+                return await self._run(request, self._probes.send)
+            case ["api" | "apis" | "version", *_]:
+                return await self._proxy.forward(request)
+        raise no_such_path()
+
+    async def _run(
+        self, request: Request, work: Callable[[bytes], Coroutine[Any, Any, object]]
+    ) -> web.Response:
+        """Run an action or a probe to its end, even if the page is closed."""
+        _require(request, "POST")
+        body = await request.read()
+        if len(self._jobs) >= MAX_JOBS:
+            raise _too_many(f"{MAX_JOBS} actions and probes are in progress; try again later")
+        job = asyncio.create_task(work(body), name="ui.job")
+        self._jobs.add(job)
+        job.add_done_callback(self._jobs.discard)
+        return web.json_response(await asyncio.shield(job))
+
+    def _frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
+        return self._source.live.frames(view_of(query))
+
+
+def _require(request: Request, method: str) -> None:
+    if request.method != method:
+        raise StatusError(405, "MethodNotAllowed", f"{request.path} accepts only {method}")
+
+
+def _too_many(text: str) -> StatusError:
+    return StatusError(429, "TooManyRequests", text)
+
+
+def _failure(error: StatusError) -> web.Response:
+    headers = {"X-Content-Type-Options": "nosniff"}
+    return web.json_response(error.to_status(), status=error.code, headers=headers)
+
+
+@contextlib.asynccontextmanager
+async def serving(cluster: str, port: int) -> AsyncGenerator[Access]:
+    """Serve on a loopback port, 0 for a free one; raises PodwireError if it is unavailable."""
+    try:
+        listener = socket.create_server((ADDRESS, port))
+    except OSError as error:
+        raise PodwireError(
+            f"cannot listen on {ADDRESS}:{port}: {os.strerror(error.errno or 0)}; "
+            "choose another --port, or omit it"
+        ) from None
+    access = Access(listener.getsockname()[1], secrets.token_hex(TOKEN_BYTES))
+    handler = Handler(cluster, access)
+    # aiohttp quotes malformed requests in its log, and they may contain the token.
+    silent = logging.getLogger(__name__)
+    silent.disabled = True
+    server = web.Server(handler.handle, handler_cancellation=True, access_log=None, logger=silent)
+    runner = web.ServerRunner(server, shutdown_timeout=SHUTDOWN_TIMEOUT_S)
+    try:
+        await runner.setup()
+        await web.SockSite(runner, listener).start()
+        yield access
+    finally:
+        await runner.cleanup()
+        await handler.aclose()
+        listener.close()
