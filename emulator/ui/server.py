@@ -129,6 +129,7 @@ class Handler:
         job = asyncio.create_task(work(body), name="ui.job")
         self._jobs.add(job)
         job.add_done_callback(self._jobs.discard)
+        job.add_done_callback(lambda _: self._source.live.refresh())
         return web.json_response(await asyncio.shield(job))
 
     def _frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:

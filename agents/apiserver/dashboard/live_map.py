@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs
 
 import orjson
@@ -15,11 +15,16 @@ from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.kube.apimachinery.status import unavailable
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from aiohttp import web
 
     from podwire.agents.apiserver.config import MapFrames
     from podwire.agents.apiserver.protocol.request import Request
     from podwire.agents.apiserver.protocol.streaming import Write
+
+# After this time without a frame, an empty line shows that the server is still alive.
+HEARTBEAT_S: Final = 2.0
 
 
 async def serve(request: Request, subscribe: MapFrames) -> web.StreamResponse:
@@ -34,10 +39,31 @@ async def serve(request: Request, subscribe: MapFrames) -> web.StreamResponse:
             raise unavailable(f"the map is unavailable: {error}") from None
 
         async def produce(write: Write) -> None:
-            await write(orjson.dumps(first, option=orjson.OPT_APPEND_NEWLINE))
+            await write(_line(first))
             with contextlib.suppress(PodwireError, TimeoutError):
                 async with asyncio.timeout(timeout_s):
-                    async for frame in frames:
-                        await write(orjson.dumps(frame, option=orjson.OPT_APPEND_NEWLINE))
+                    while line := await _next_line(frames, write):
+                        await write(line)
 
         return await stream(request.connection, "application/json", produce)
+
+
+async def _next_line(frames: AsyncIterator[object], write: Write) -> bytes:
+    """Return the next frame, or nothing at the end; write heartbeats while waiting."""
+
+    async def read() -> bytes:
+        frame = await anext(frames, None)
+        return b"" if frame is None else _line(frame)
+
+    reading = asyncio.create_task(read(), name="map.frame")
+    try:
+        while not (await asyncio.wait([reading], timeout=HEARTBEAT_S))[0]:
+            await write(b"\n")
+        return reading.result()
+    finally:
+        reading.cancel()
+        await asyncio.wait([reading])
+
+
+def _line(frame: object) -> bytes:
+    return orjson.dumps(frame, option=orjson.OPT_APPEND_NEWLINE)

@@ -23,6 +23,7 @@ pytestmark = pytest.mark.e2e
 
 OPTIONS = ("--network=gossip", "--nodes=3", "--clients=1", "--zones=2:40ms", "--rbac")
 TOPOLOGY = "/podwire/topology?timeoutSeconds=1"
+MAP = "/podwire/map?timeoutSeconds=1"
 
 
 @pytest.fixture(scope="module")
@@ -61,11 +62,12 @@ def test_the_status_describes_what_the_machines_have(cluster: Podwire) -> None:
 
 @pytest.mark.skipif(not shutil.which("kubectl"), reason="kubectl is not installed")
 def test_the_stream_needs_permission_to_watch_nodes_and_pods(cluster: Podwire) -> None:
-    def read() -> Any:
-        return cluster.kubectl("--as=bob", "get", "--raw", TOPOLOGY, check=False)
+    def read(path: str = TOPOLOGY) -> Any:
+        return cluster.kubectl("--as=bob", "get", "--raw", path, check=False)
 
     for resource in ("nodes", "pods"):
         assert f'cannot watch resource "{resource}"' in read().err
+        assert f'cannot watch resource "{resource}"' in read(MAP).err
         role = ("create", "clusterrole", resource, "--verb=watch", f"--resource={resource}")
         binding = ("create", "clusterrolebinding", resource, f"--clusterrole={resource}")
         cluster.kubectl(*role)
