@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.details import details
-from podwire.emulator.cluster.map.core.element import Element, element
+from podwire.emulator.cluster.map.core.element import Element
 from podwire.emulator.cluster.map.core.keys import finding_key, object_key
+from podwire.emulator.cluster.map.core.scene import draw, layout, legend
 from podwire.emulator.cluster.map.core.snapshot import key
 
 if TYPE_CHECKING:
@@ -43,14 +44,22 @@ class Observation:
 
 def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> Json:
     """Return the frame of a view, without what depends on the time or the server."""
-    snapshot, members = seen.snapshot, ()
+    snapshot = seen.snapshot
+    members = (
+        layout(snapshot, view).groups.get(view.selected, ())
+        if view.selected.startswith("group/")
+        else ()
+    )
     evidence = snapshot.evidence
     nodes = len(evidence.topology.of_kind("node"))
     return {
         "network": evidence.network,
         "heading": _heading(evidence),
         "summary": f"{_counted(nodes, 'node')}, {_counted(len(snapshot.findings), 'finding')}",
-        "scene": element("svg").to_json(),
+        "scene": draw(snapshot, view, overlay).to_json(),
+        "legend": [
+            {"sample": sample.to_json(), "text": text} for sample, text in legend(snapshot, view)
+        ],
         "findings": [
             {
                 "kind": each.kind,

@@ -1,0 +1,291 @@
+"""Gives everything on the map its place.
+
+From the top: Services, a strip of pods, rows of machines with their lanes, and the servers.
+Places depend on what exists, not on its state, so nothing moves when a fault appears.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+
+from podwire.emulator.cluster.map.core.scene import grouping
+from podwire.emulator.cluster.map.core.scene.geometry import Box, spread, width_of
+from podwire.emulator.cluster.map.core.scene.inventory import Pod, Service, inventory_of
+from podwire.emulator.cluster.map.core.snapshot import key
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.map.core.scene.geometry import Point
+    from podwire.emulator.cluster.map.core.scene.inventory import Inventory
+    from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
+    from podwire.emulator.net.topology import Machine
+
+WIDTH: Final = 940
+HEIGHT: Final = 600
+LEFT: Final = 30
+RIGHT: Final = WIDTH - LEFT
+# The cable and the tunnel that join the rows.
+WIRE_SPINE: Final = 12
+TUNNEL_SPINE: Final = WIDTH - 12
+MAX_SERVICES: Final = 6
+MAX_STRIP_PODS: Final = 6
+# With more clients than this, they stand among the nodes.
+MAX_CLIENTS_BELOW: Final = 2
+HEADER: Final = 56
+POD_PITCH: Final = 28
+MIN_CARD_HEIGHT: Final = 42
+# The keys of the counters of what has no room.
+MORE_SERVICES: Final = "more/services"
+MORE_PODS: Final = "more/pods"
+_Item = TypeVar("_Item", Pod, Service)
+
+
+class Lanes(NamedTuple):
+    """The cards of a row, and the heights of the lines below them."""
+
+    row: grouping.Row
+    top: float
+    bottom: float
+    control: float
+    tunnel: float
+    wire: float
+
+
+@dataclass
+class Layout:
+    """The box of each key that is drawn; ``homes`` has the key that counts each of the others."""
+
+    inventory: Inventory
+    width: float = WIDTH
+    height: float = HEIGHT
+    boxes: dict[str, Box] = field(default_factory=dict)
+    homes: dict[str, str] = field(default_factory=dict)
+    lanes: list[Lanes] = field(default_factory=list)
+    groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    # The zone and subnet of each card, where they differ.
+    areas: dict[str, str] = field(default_factory=dict)
+    # The keys of the machines below the segment.
+    servers: list[str] = field(default_factory=list)
+    # The pods that are named above the machines, and the reason.
+    strip: list[Pod] = field(default_factory=list)
+    strip_caption: str = ""
+    strip_rest: int = 0
+    # For each machine, its "bridge", "tunnel", "nic" and "daemon" with their names and boxes.
+    parts: dict[str, dict[str, tuple[str, Box]]] = field(default_factory=dict)
+    # The pods that are named on their machines' cards.
+    inside: set[str] = field(default_factory=set)
+
+    @property
+    def is_detailed(self) -> bool:
+        """Whether the machines stand in one row, with their devices."""
+        return len(self.lanes) == 1
+
+    def shown(self, name: str) -> str:
+        """Return the key that is drawn for a key: itself, or the one that counts it, or ""."""
+        while name and name not in self.boxes:
+            name = self.homes.get(name, "")
+        return name
+
+    def find(self, name: str) -> Box | None:
+        """Return the box of a key, or of the card that counts it."""
+        return self.boxes.get(self.shown(name))
+
+    def card(self, machine: str) -> str:
+        """Return the key of the card that shows or counts a machine, or ""."""
+        return self.shown(key("machine", machine))
+
+    def device(self, machine: str, name: str) -> Box | None:
+        """Return the box of a machine's bridge, tunnel device or NIC, if it is drawn."""
+        parts = self.parts.get(key("machine", machine), {}).items()
+        return next((box for role, (each, box) in parts if each == name and role != "daemon"), None)
+
+    def lanes_of(self, card: str) -> Lanes:
+        """Return the lanes to which a card is connected."""
+        return next((each for each in self.lanes if card in each.row.keys), self.lanes[-1])
+
+    def port(self, card: str, role: str) -> Point:
+        """Return where a card's "nic", "tunnel" or "daemon" connects."""
+        box = self.boxes[card]
+        if card in self.servers:
+            return box.cx + (0 if role == "nic" else -30), box.y
+        return box.x + box.w * {"daemon": 0.19, "tunnel": 0.53, "nic": 0.84}[role], box.bottom
+
+    def wire(self, source: str, target: str, *, tunnel: bool = False) -> list[Point]:
+        """Return the corners of the cables or the tunnel between two machines; none for an unknown one."""
+        one, other = self.card(source), self.card(target)
+        if not one or not other:
+            return []
+        tunnel = tunnel and one not in self.servers and other not in self.servers
+        role, x = ("tunnel", TUNNEL_SPINE) if tunnel else ("nic", WIRE_SPINE)
+        start, end = self.port(one, role), self.port(other, role)
+        near, far = (
+            each.tunnel if tunnel else each.wire for each in map(self.lanes_of, (one, other))
+        )
+        spine = [(x, near), (x, far)] if near != far else []
+        return [start, (start[0], near), *spine, (end[0], far), end]
+
+
+def layout(snapshot: Snapshot, view: View) -> Layout:
+    """Place the machines, pods and Services of a snapshot."""
+    evidence = snapshot.evidence
+    wanted = view.pinned | {view.selected}
+    found = Layout(inventory_of(evidence, view.namespace, wanted))
+    below = [*evidence.topology.of_kind("server"), *evidence.topology.of_kind("gateway")]
+    if len(clients := evidence.topology.of_kind("client")) <= MAX_CLIENTS_BELOW:
+        below += clients
+    found.servers = [key("machine", each.name) for each in below]
+    names = {each.name for each in below}
+    machines = [each for each in evidence.topology.machines if each.name not in names]
+    areas = grouping.areas_of(machines)
+    machines.sort(key=lambda each: (each.kind == "client", areas.get(each.name, "")))
+    plan = grouping.plan(machines, view.opened, _notable(snapshot, view, found.inventory))
+    found.groups = plan.groups
+    found.areas = {key("machine", name): area for name, area in areas.items()}
+    for group, members in plan.groups.items():
+        found.homes |= {key("machine", each): group for each in members}
+        if len({areas.get(each) for each in members}) == 1:
+            found.areas[group] = areas.get(members[0], "")
+    _place_rows(found, plan.rows)
+    wire = found.lanes[-1].wire
+    for name, x in zip(found.servers, spread([164] * len(below), LEFT, RIGHT, 70), strict=True):
+        found.boxes[name] = Box(x, found.height - 54, 164, 46)
+    for segment in evidence.topology.segments[:1]:
+        found.boxes[key("segment", segment.name)] = Box(4, wire - 10, WIDTH - 8, 20)
+    for machine in machines if found.is_detailed else ():
+        _place_parts(found, machine, evidence)
+    _place_pods(found, wanted)
+    _place_strip(found, view)
+    _place_services(found, wanted)
+    return found
+
+
+def _notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
+    """Return the machines that should not disappear in a group, the most important first."""
+    names = [
+        inventory.pods[each].machine if each in inventory.pods else each.removeprefix("machine/")
+        for each in (*sorted(view.pinned), view.selected)
+    ]
+    names += [name for name, state in inventory.states.items() if state.tone == "bad"]
+    names += [name for each in snapshot.findings for name in (each.node, each.peer)]
+    return names + [name for name, state in inventory.states.items() if state.tone == "busy"]
+
+
+def _place_rows(found: Layout, rows: Sequence[grouping.Row]) -> None:
+    is_single = len(rows) == 1
+    heading = 18 if found.areas else 0
+    top = 116.0 if is_single else 102.0
+    # Below each row; the last lanes have the labels.
+    band, last_band, footer = 30, (134 if is_single else 72), (86 if is_single else 74)
+    fixed = top + band * (len(rows) - 1) + last_band + footer + heading * len(rows)
+    weights = sum(each.weight for each in rows)
+    unit = max(MIN_CARD_HEIGHT, (HEIGHT - fixed) / weights)
+    found.height = round(fixed + unit * weights)
+    for row in rows:
+        top += heading
+        gap = 56 if row.columns <= 3 else 28 if row.columns <= 5 else 10
+        width = min(280, (RIGHT - LEFT - gap * (row.columns - 1)) / row.columns)
+        edges = spread([width] * row.columns, LEFT, RIGHT, gap)
+        bottom = top + unit * row.weight
+        for name, x in zip(row.keys, edges, strict=False):
+            found.boxes[name] = Box(x, top, width, bottom - top)
+        depths = (38, 94, 134) if is_single else (17, 44, 72) if row is rows[-1] else (7, 14, 22)
+        found.lanes.append(Lanes(row, top, bottom, *(bottom + each for each in depths)))
+        top = bottom + band
+
+
+def _place_parts(found: Layout, machine: Machine, evidence: Evidence) -> None:
+    card = key("machine", machine.name)
+    box, node = found.boxes[card], evidence.nodes.get(machine.name)
+    if node is None or not machine.interfaces:
+        return
+    devices = node["namespaces"][0]["devices"]
+    names = {"nic": machine.nic.name}
+    tunnels = [each["device"] for each in node["tunnels"] if each["kind"] != "direct"]
+    tunnels += [each["name"] for each in devices if each["kind"] in ("vxlan", "ipip")]
+    bridge = next((each["name"] for each in devices if each["kind"] == "bridge"), "")
+    if tunnels:
+        # A tunnel in user space has no device of its own.
+        kinds = (each["kind"] for each in node["tunnels"] if each["device"] == bridge)
+        names["tunnel"] = next(kinds, bridge) if tunnels[0] == bridge else tunnels[0]
+    daemons = [each["daemon"] for each in node["sessions"] if each["protocol"] != "API"]
+    if daemons:
+        names["daemon"] = daemons[-1]
+    parts = found.parts[card] = {}
+    for role, name in names.items():
+        width = box.w * {"daemon": 0.3, "tunnel": 0.3, "nic": 0.24}[role]
+        parts[role] = name, Box(found.port(card, role)[0] - width / 2, box.bottom - 32, width, 24)
+    if machine.kind != "client":
+        parts["bridge"] = bridge, Box(box.x + 10, box.bottom - 68, box.w - 20, 22)
+
+
+def _first(items: Sequence[_Item], room: int, wanted: frozenset[str]) -> list[_Item]:
+    """Return the items that fit, in order; if some do not, one place is left for their number."""
+    if len(items) <= room:
+        return [*items]
+    kept = {each.key for each in sorted(items, key=lambda each: each.key not in wanted)[: room - 1]}
+    return [each for each in items if each.key in kept]
+
+
+def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
+    for machine, pods in found.inventory.pods_on.items():
+        card = key("machine", machine) if machine else MORE_PODS
+        found.homes |= {each.key: card for each in pods}
+        box = found.boxes.get(card)
+        if box is None or card in found.servers:
+            continue
+        room = int((box.h - HEADER - (72 if found.is_detailed else 0)) // POD_PITCH)
+        indent = 26 if found.is_detailed else 10
+        for index, pod in enumerate(_first(pods, room, wanted) if room > 1 else ()):
+            y = box.y + HEADER + index * POD_PITCH
+            found.boxes[pod.key] = Box(box.x + indent, y, box.w - indent - 10, POD_PITCH - 4)
+            found.inside.add(pod.key)
+
+
+def _place_strip(found: Layout, view: View) -> None:
+    """Name the pods that matter now and have no room on a card."""
+    inventory, selected = found.inventory, view.selected
+    hidden = [each for each in inventory.pods.values() if each.key not in found.inside]
+    machine = selected.removeprefix("machine/")
+    if selected in inventory.pods:
+        machine = inventory.pods[selected].machine
+    if machine and machine in inventory.pods_on:
+        pods = [each for each in hidden if each.machine == machine]
+        found.strip_caption = f"On {machine}"
+    elif selected in inventory.services:
+        pods = [each for each in hidden if each.key in inventory.services[selected].endpoints]
+        found.strip_caption = "Endpoints"
+    else:
+        pods = [each for each in hidden if not found.is_detailed or not each.machine]
+        pods.sort(key=lambda each: bool(each.machine))
+        found.strip_caption = "Unscheduled" if found.is_detailed else "Pods"
+    if pinned := [each for each in hidden if each.key in view.pinned and each not in pods]:
+        pods, found.strip_caption = pinned + pods, "Pods"
+    found.strip = _first(pods, MAX_STRIP_PODS, view.pinned | {selected})
+    x = LEFT + 92.0
+    for pod in found.strip:
+        width = min(120, width_of(pod.name) + 36)
+        found.boxes[pod.key] = Box(x, 62, width, 24)
+        x += width + 6
+    named = {each.key for each in found.strip}
+    if rest := [each for each in pods if each.key not in named]:
+        found.boxes[MORE_PODS] = Box(x, 62, 90, 24)
+    found.strip_rest = len(rest)
+
+
+def _place_services(found: Layout, wanted: frozenset[str]) -> None:
+    services = [*found.inventory.services.values()]
+    shown = _first(services, MAX_SERVICES, wanted)
+    most = min(200, (RIGHT - LEFT) / max(1, min(len(services), MAX_SERVICES)) - 6)
+    widths = {
+        each.key: min(most, max(width_of(each.name, 14, bold=True), width_of(each.address)) + 40)
+        for each in shown
+    }
+    if len(shown) < len(services):
+        widths[MORE_SERVICES] = 110
+        found.homes |= {each.key: MORE_SERVICES for each in services if each.key not in widths}
+    edges = spread([*widths.values()], LEFT, RIGHT, 56)
+    for (name, width), x in zip(widths.items(), edges, strict=True):
+        found.boxes[name] = Box(x, 10, width, 42)

@@ -1,0 +1,136 @@
+"""Draws how nodes learn about each other: leases, BGP sessions, gossip or a mesh."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.diagnosis.core.routing.obstacle import sides
+from podwire.emulator.cluster.map.core.element import Element, element
+from podwire.emulator.cluster.map.core.scene.arrangement import LEFT, RIGHT
+from podwire.emulator.cluster.map.core.scene.geometry import Box, arc, rounded
+from podwire.emulator.cluster.map.core.scene.shapes import break_mark, counted, path, pill, rect
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.map.core.scene.arrangement import Layout
+    from podwire.emulator.host.control.node_state import Session
+
+# The protocols that get a shape; the first that a cluster uses is drawn.
+_PROTOCOLS: Final = ("BGP", "gossip", "mesh", "lease")
+_SERVERS: Final = ("API", "etcd")
+_NOUNS: Final = {"BGP": "session", "mesh": "connection"}
+
+
+def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Element]]:
+    """Return the lines of the control plane, and the labels and marks that lie on top."""
+    used = {each for node in evidence.nodes.values() for each in node["session_counts"]}
+    protocol = next((each for each in (*_PROTOCOLS, "etcd") if each in used), "")
+    sessions = [
+        (name, each)
+        for name, node in evidence.nodes.items()
+        for each in node["sessions"]
+        if each["protocol"] == protocol or (each["protocol"] in _SERVERS and not each["up"])
+    ]
+    if not protocol:
+        return [], [*_broken(sessions, layout)]
+    cards = {layout.card(name) for name, each in sessions if each["protocol"] == protocol}
+    lanes = layout.lanes[-1]
+    x, y = layout.width / 2, lanes.control
+    lines, marked = [], sessions
+    if protocol in _NOUNS and layout.is_detailed:
+        lines += _pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
+        marked = [each for each in sessions if each[1]["protocol"] != protocol]
+        x, y = (x - 80, y + 10) if protocol == "BGP" else (LEFT + 130, lanes.wire - 24)
+    elif protocol == "gossip" and layout.is_detailed:
+        lines += _ring(cards, layout)
+        y += 16
+    else:
+        lines.append(_rails(cards, layout, protocol))
+    if protocol in ("lease", "etcd") and (etcd := layout.card("etcd")):
+        end = layout.port(etcd, "daemon")
+        lines.append(path(f"M{end[0]:.1f} {y:.1f}V{end[1]:.1f}", f"session {protocol.lower()}"))
+        x = end[0]
+    label = pill(_summary(protocol, sessions, evidence), (x, y), "control", 420)
+    return lines, [label, *_broken(marked, layout)]
+
+
+def _summary(protocol: str, sessions: list[tuple[str, Session]], evidence: Evidence) -> str:
+    counts = [each["session_counts"].get(protocol) for each in evidence.nodes.values()]
+    known = [each for each in counts if each]
+    if protocol == "etcd":
+        return f"{counted(len(known), 'node')} watching etcd"
+    if protocol == "lease":
+        return f"{counted(max(each[0] for each in known), 'subnet lease')} in etcd"
+    if protocol == "gossip":
+        alive, members = (max(each[index] for each in known) + 1 for index in (0, 1))
+        return f"gossip · {alive} of {counted(members, 'member')} alive"
+    # Both ends report a session between two nodes that respond.
+    single = [
+        each
+        for _, each in sessions
+        if each["protocol"] == protocol and each["peer"] not in evidence.nodes
+    ]
+    up = (sum(each[0] for each in known) + sum(each["up"] for each in single)) // 2
+    total = (sum(each[1] for each in known) + len(single) + 1) // 2
+    return f"{protocol} · {up} of {counted(total, _NOUNS[protocol])} up"
+
+
+def _pairs(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+    """Yield a curve for each session; one that is down at either end is down."""
+    pairs: dict[frozenset[str], Session] = {}
+    for name, each in sorted(sessions, key=lambda each: not each[1]["up"]):
+        pairs[frozenset((layout.card(name), layout.card(each["peer"])))] = each
+    cards = [*layout.lanes[0].row.keys, *layout.servers]
+    for (first, one), (second, other) in itertools.combinations(enumerate(cards), 2):
+        if session := pairs.get(frozenset((one, other))):
+            depth = 6 + 42 * min(1, (second - first) / max(1, len(layout.lanes[0].row.keys) - 1))
+            start, end = layout.port(one, "daemon"), layout.port(other, "daemon")
+            data, _ = arc(start, end, -20 if other in layout.servers else depth)
+            style = f"session {session['protocol'].lower()}{'' if session['up'] else ' down'}"
+            title = element("title", f"{session['protocol']}: {session['state']}")
+            yield element("path", title, d=data, class_=style)
+            if not session["up"]:
+                # The point after a quarter of the curve, which no label covers.
+                yield break_mark((start[0] + (end[0] - start[0]) * 0.156, start[1] + depth * 0.75))
+
+
+def _ring(cards: set[str], layout: Layout) -> Iterator[Element]:
+    lanes = layout.lanes[0]
+    ports = [layout.port(each, "daemon") for each in lanes.row.keys]
+    left, right, top = ports[0][0] - 40, ports[-1][0] + 40, lanes.control - 16
+    left, right = min(left, layout.width / 2 - 140), max(right, layout.width / 2 + 140)
+    yield rect(Box(left, top, right - left, 32), "session gossip", 16)
+    for card, (x, y) in zip(lanes.row.keys, ports, strict=True):
+        if card in cards:
+            yield path(f"M{x:.1f} {y:.1f}V{top:.1f}", "session")
+            yield element("circle", cx=x, cy=top, r=5.5, class_="member")
+
+
+def _rails(cards: set[str], layout: Layout, protocol: str) -> Element:
+    data, last = "", layout.lanes[-1].control
+    for lanes in layout.lanes:
+        y = lanes.control
+        ports = [layout.port(each, "daemon") for each in lanes.row.keys if each in cards]
+        if layout.is_detailed and ports:
+            data += rounded([ports[0], (ports[0][0], y), (ports[-1][0], y), ports[-1]], 16)
+            ports = ports[1:-1]
+        elif not layout.is_detailed:
+            start = ports[0][0] if ports else LEFT
+            data += rounded([(start, y), (RIGHT + 8, y), (RIGHT + 8, last)], 6)
+        data += "".join(f"M{x:.1f} {top:.1f}V{y:.1f}" for x, top in ports)
+    return path(data, f"session {protocol.lower()}{'' if layout.is_detailed else ' thin'}")
+
+
+def _broken(sessions: list[tuple[str, Session]], layout: Layout) -> Iterator[Element]:
+    """Mark few machines that explain all failed sessions: one node against 29 is one mark."""
+    down = [(name, each) for name, each in sessions if not each["up"]]
+    pairs = [(name, each["peer"]) for name, each in down if each["peer"] not in ("", name)]
+    names = {name for name, each in down if each["peer"] in ("", name)}
+    for near, far in sides(pairs):
+        names |= near | far if len(near) == len(far) else min(near, far, key=len)
+    for card in sorted({layout.card(each) for each in names} - {""}):
+        x, y = layout.port(card, "daemon")
+        yield break_mark((x, y + (-9 if card in layout.servers else 9)))

@@ -1,0 +1,94 @@
+"""Puts the layers of the picture together, and highlights the selection."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from podwire.emulator.cluster.map.core.element import Element, element
+from podwire.emulator.cluster.map.core.scene import traffic, tunnels, wire
+from podwire.emulator.cluster.map.core.scene.arrangement import layout
+from podwire.emulator.cluster.map.core.scene.cards import cards
+from podwire.emulator.cluster.map.core.scene.control import control
+from podwire.emulator.cluster.map.core.scene.marks import marks
+from podwire.emulator.cluster.map.core.snapshot import key
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from podwire.emulator.cluster.map.core.scene.arrangement import Layout
+    from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
+
+
+def draw(
+    snapshot: Snapshot, view: View, overlay: Callable[[Layout], Element | None] | None = None
+) -> Element:
+    """Return the ``svg`` element of a snapshot, with the result of ``overlay`` on top."""
+    evidence, places = snapshot.evidence, layout(snapshot, view)
+    near = _neighbors(snapshot, places, view.selected)
+    selected = view.selected if near else ""
+
+    def group(layer: str, children: Iterable[Element]) -> Element:
+        """Keep the group of a hidden layer, so that the page's elements stay in their places."""
+        shown = children if not layer or layer in view.layers else ()
+        lit = (_highlight(each, view.selected, near) for each in shown)
+        return element("g", *lit, data_layer=layer or None)
+
+    sessions, session_labels = control(evidence, places) if "control" in view.layers else ([], [])
+    return element(
+        "svg",
+        group("", wire.areas(places)),
+        group("wire", wire.cables(snapshot, places)),
+        group("control", sessions),
+        group("tunnels", tunnels.tunnels(evidence, places)),
+        group("", wire.segment(snapshot, places)),
+        group("", cards(evidence, places, view.opened)),
+        group("", traffic.endpoints(places, selected)),
+        group("traffic", traffic.flows(snapshot.flows, places, selected)),
+        group("tunnels", tunnels.detours(evidence, places)),
+        group("control", session_labels),
+        group("wire", (*wire.loads(snapshot, places), *wire.faults(places))),
+        group("", marks(snapshot, places, has_links="wire" in view.layers)),
+        overlay(places) if overlay else None,
+        class_=f"scene {tunnels.tunnel_kind(evidence)}",
+        viewBox=f"0 0 {places.width} {places.height}",
+        role="group",
+        aria_label="Map of the cluster",
+    )
+
+
+def _neighbors(snapshot: Snapshot, places: Layout, selected: str) -> set[str]:
+    """Return the keys that stay bright; none if the selection dims nothing."""
+    inventory = places.inventory
+    kind, _, name = selected.partition("/")
+    if kind == "link":
+        own = {key("machine", each) for each in name.split("/")}
+    elif kind in ("machine", "pod", "service") and places.shown(selected):
+        own = {selected}
+    else:
+        return set()
+    if kind == "machine":
+        own |= {each.key for each in inventory.pods_on.get(name, ())}
+    near = own | {selected}
+    for service in inventory.services.values():
+        if service.key in own:
+            near.update(service.endpoints)
+        elif not own.isdisjoint(service.endpoints):
+            near.add(service.key)
+    for flow in snapshot.flows:
+        if not own.isdisjoint(flow[:3]):
+            near.update((flow.client, flow.server, flow.service))
+    near |= {places.card(inventory.pods[each].machine) for each in near if each in inventory.pods}
+    return near | {places.shown(each) for each in near}
+
+
+def _highlight(drawn: Element, selected: str, near: set[str]) -> Element:
+    name = drawn.attributes.get("data-key")
+    if name is None:
+        return drawn
+    style = drawn.attributes["class"]
+    if name == selected:
+        style += " selected"
+    elif near and name not in near and not name.startswith(("segment/", "link/")):
+        style += " dim"
+    pressed = str(name == selected).lower()
+    return drawn._replace(attributes={**drawn.attributes, "class": style, "aria-pressed": pressed})

@@ -1,0 +1,155 @@
+"""Draws who talks to whom: the endpoints of Services, and flows with their rates."""
+
+from __future__ import annotations
+
+import itertools
+import math
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.map.core.element import Element, element
+from podwire.emulator.cluster.map.core.scene.geometry import Box, rounded, width_of
+from podwire.emulator.cluster.map.core.scene.shapes import path, pill
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from podwire.emulator.cluster.map.core.scene.arrangement import Layout
+    from podwire.emulator.cluster.map.core.scene.geometry import Point
+    from podwire.emulator.cluster.map.core.snapshot import Flow
+
+# The busiest flows are drawn; the panel lists all.
+MAX_ARROWS: Final = 14
+# With more endpoints than this, only those of the selection are connected.
+MAX_ENDPOINT_LINES: Final = 16
+
+
+def byte_rate(bytes_per_s: float) -> str:
+    """Return a rate such as "1.2 kB/s"."""
+    for unit in ("B", "kB", "MB"):
+        if bytes_per_s < 999.5:
+            return f"{bytes_per_s:.3g} {unit}/s"
+        bytes_per_s /= 1000
+    return f"{bytes_per_s:.3g} GB/s"
+
+
+def _end(name: str, layout: Layout) -> str:
+    """Return the key at which lines to something end; a pod in the strip is on its machine."""
+    pod = layout.inventory.pods.get(name)
+    if pod is not None and name not in layout.inside:
+        return layout.card(pod.machine)
+    return layout.shown(name)
+
+
+def _climb(name: str, layout: Layout, *, is_source: bool) -> list[Point]:
+    """Return the corners from a box up between the cards; lines leave right and arrive left."""
+    box, top = layout.boxes[name], layout.lanes[0].top
+    if box.bottom < top:
+        return [(box.cx + (-16 if is_source else 16), box.bottom)]
+    card = layout.boxes[layout.homes[name]] if name in layout.inside else box
+    row = [layout.boxes[each] for each in layout.lanes[0].row.keys]
+    offset = min(16, (row[1].x - row[0].right) * 0.35) if row[1:] else 16
+    if name in layout.servers:
+        x = min(
+            (each.right + offset for each in row), key=lambda x: abs(x - box.cx), default=box.cx
+        )
+        return [(box.cx + 30, box.y), (box.cx + 30, box.y - 12), (x, box.y - 12), (x, top)]
+    if card is box and box.y == top:
+        return [(box.cx + (16 if is_source else -16), top)]
+    if card is box and not is_source:
+        return [
+            (box.x + 18, box.y),
+            (box.x + 18, box.y - 12),
+            (box.x - offset, box.y - 12),
+            (box.x - offset, top),
+        ]
+    x, edge = (card.right + offset, box.right) if is_source else (card.x - offset, box.x)
+    return [(edge, box.cy), (x, box.cy), (x, top)]
+
+
+def _route(source: str, target: str, layout: Layout) -> tuple[str, Point, Point, Point]:
+    """Return the data of a line between two keys, its middle and its last two corners."""
+    up = _climb(source, layout, is_source=True)
+    down = _climb(target, layout, is_source=False)[::-1]
+    (x1, y1), (x2, y2) = up[-1], down[0]
+    bend = (y1 + y2) / 2 if y1 != y2 else y1 - 40
+    data = rounded(up) + f"C{x1:.1f} {bend:.1f} {x2:.1f} {bend:.1f} {x2:.1f} {y2:.1f}"
+    data += "L" + rounded(down)[1:]
+    before = down[-2] if down[1:] else (x2, bend)
+    return data, ((x1 + x2) / 2, (y1 + y2 + 6 * bend) / 8), before, down[-1]
+
+
+def endpoints(layout: Layout, selected: str) -> Iterator[Element]:
+    """Yield a line from each Service to its pods."""
+    lines = {
+        (service.key, end, is_ready, selected in (service.key, pod))
+        for service in layout.inventory.services.values()
+        if service.key in layout.boxes
+        for pod, is_ready in service.endpoints.items()
+        if (end := _end(pod, layout))
+    }
+    shows_all = layout.is_detailed and len(lines) <= MAX_ENDPOINT_LINES
+    for service, end, is_ready, is_selected in sorted(lines):
+        if shows_all or is_selected:
+            style = "" if is_ready else " unready"
+            style += " chosen" if is_selected else " dim" if selected else ""
+            yield path(_route(service, end, layout)[0], f"endpoint{style}")
+
+
+def flows(recent: Sequence[Flow], layout: Layout, selected: str) -> Iterator[Element]:
+    """Yield an arrow for each flow, through its Service, and then the labels."""
+    legs: dict[tuple[str, str], list[Flow]] = {}
+    for flow in recent:
+        stops = [_end(each, layout) for each in (flow.client, flow.service, flow.server)]
+        if stops[0]:
+            stops = [each for each in stops if each]
+            for leg in itertools.pairwise(stops):
+                if leg[0] != leg[1]:
+                    legs.setdefault(leg, []).append(flow)
+
+    def rank(leg: tuple[str, str]) -> tuple[bool, bool, float]:
+        found = legs[leg]
+        is_chosen = selected in leg or any(selected in each[:3] for each in found)
+        packets = sum(each.packets_per_s for each in found)
+        return bool(selected) and is_chosen, any(each.drops_per_s for each in found), packets
+
+    labels: list[tuple[Box, Element]] = []
+    for leg in sorted(legs, key=rank, reverse=True)[:MAX_ARROWS]:
+        is_chosen, _, packets = rank(leg)
+        drops = sum(each.drops_per_s for each in legs[leg])
+        label = byte_rate(sum(each.bytes_per_s for each in legs[leg]))
+        label += f" · ✕ {drops:.3g} drops/s" if drops else ""
+        style = f"flow{' bad' if drops else ''}{' dim' if selected and not is_chosen else ''}"
+        data, (x, y), before, tip = _route(*leg, layout)
+        width = min(5.5, 2 + math.log10(1 + packets))
+        yield element(
+            "g",
+            element("title", f"{leg[0]} → {leg[1]}: {packets:.0f} packets/s, {label}"),
+            element("path", d=data, class_="track", stroke_width=round(width, 1)),
+            element("path", d=data, class_="packets", stroke_width=round(width, 1)),
+            path(_arrowhead(before, tip), "head"),
+            class_=style,
+        )
+        wide = width_of(label) + 16
+        x = min(max(x, wide / 2), layout.width - wide / 2)
+        box = Box(x - wide / 2, y - 10, wide, 20)
+        taken = [each for each, _ in labels] + [layout.boxes[each.key] for each in layout.strip]
+        if not any(_overlap(box, each) for each in taken):
+            labels.append((box, pill(label, (x, y), style)))
+    yield from (each for _, each in labels)
+
+
+def _overlap(one: Box, other: Box) -> bool:
+    return (
+        one.x < other.right
+        and other.x < one.right
+        and one.y < other.bottom
+        and other.y < one.bottom
+    )
+
+
+def _arrowhead(before: Point, tip: Point) -> str:
+    length = math.dist(before, tip) or 1
+    dx, dy = (tip[0] - before[0]) / length, (tip[1] - before[1]) / length
+    x, y = tip[0] + dx * 2, tip[1] + dy * 2
+    back = f"l{-11 * dx - 6.5 * dy:.1f} {-11 * dy + 6.5 * dx:.1f}l{13 * dy:.1f} {-13 * dx:.1f}"
+    return f"M{x:.1f} {y:.1f}{back}z"

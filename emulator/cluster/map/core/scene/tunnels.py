@@ -1,0 +1,103 @@
+"""Draws how pods' packets cross the network: tunnels, direct routes and detours."""
+
+from __future__ import annotations
+
+import itertools
+from typing import TYPE_CHECKING, Final
+
+from podwire.emulator.cluster.map.core.element import Element, element
+from podwire.emulator.cluster.map.core.scene.arrangement import TUNNEL_SPINE
+from podwire.emulator.cluster.map.core.scene.geometry import arc, rounded
+from podwire.emulator.cluster.map.core.scene.shapes import path, pill
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
+    from podwire.emulator.cluster.map.core.scene.arrangement import Layout
+
+MAX_DETOURS: Final = 3
+_NAMES: Final = {"vxlan": "VXLAN tunnel", "ipip": "IP-in-IP tunnel", "direct": "direct routes"}
+
+
+def tunnel_kind(evidence: Evidence) -> str:
+    """Return the style of the cluster's tunnels, which gives the picture its color."""
+    kinds = (each["kind"] for node in evidence.nodes.values() for each in node["tunnels"])
+    kind = next((each for each in kinds if each != "direct"), "direct")
+    return kind if kind in _NAMES else "userspace"
+
+
+def tunnels(evidence: Evidence, layout: Layout) -> Iterator[Element]:
+    """Yield one pipe that all nodes share, or for a mesh of few routers one for each connection."""
+    labels: dict[str, None] = {}
+    cards: set[str] = set()
+    for name, node in evidence.nodes.items():
+        for each in node["tunnels"]:
+            port = f"UDP {each['port']}" if each["port"] else ""
+            facts = (_NAMES.get(each["kind"], f"{each['kind']} tunnel"), each["device"], port)
+            labels[" · ".join(filter(None, facts))] = None
+            cards.add(layout.card(name))
+    if not labels:
+        return
+    last, kind = layout.lanes[-1], tunnel_kind(evidence)
+    is_mesh = any("mesh" in each["session_counts"] for each in evidence.nodes.values())
+    if is_mesh and layout.is_detailed:
+        data = _connections(evidence, layout)
+    else:
+        data = _shared_pipe(layout, cards)
+    style = "pipe direct" if kind == "direct" else "pipe" if layout.is_detailed else "pipe thin"
+    yield element("g", path(data, "wall"), path(data, "bore"), class_=style)
+    label = "  +  ".join(sorted(labels))
+    yield pill(
+        label, (layout.width / 2, last.tunnel + 4 * (is_mesh and layout.is_detailed)), "tunnel"
+    )
+
+
+def _shared_pipe(layout: Layout, cards: set[str]) -> str:
+    data, last = "", layout.lanes[-1].tunnel
+    for lanes in layout.lanes:
+        ports = [layout.port(each, "tunnel") for each in lanes.row.keys if each in cards]
+        if not ports:
+            data += f"M{layout.width / 2} {last:.1f}H{TUNNEL_SPINE}" * (lanes.tunnel == last)
+            continue
+        y = lanes.tunnel
+        if layout.is_detailed:
+            end = [(ports[-1][0], y), ports[-1]] if ports[1:] else [(layout.width / 2, y)]
+        else:
+            end = [(TUNNEL_SPINE, y), (TUNNEL_SPINE, last)]
+        data += rounded([ports[0], (ports[0][0], y), *end], 22)
+        inner = ports[1:-1] if layout.is_detailed else ports[1:]
+        data += "".join(f"M{x:.1f} {top:.1f}V{y:.1f}" for x, top in inner)
+    return data
+
+
+def _connections(evidence: Evidence, layout: Layout) -> str:
+    pairs = {
+        frozenset((layout.card(name), layout.card(each["peer"])))
+        for name, node in evidence.nodes.items()
+        for each in node["sessions"]
+        if each["protocol"] == "mesh" and each["up"]
+    }
+    cards, data = layout.lanes[0].row.keys, ""
+    for (first, one), (second, other) in itertools.combinations(enumerate(cards), 2):
+        if frozenset((one, other)) in pairs:
+            depth = 20 + 72 * (second - first) / (len(cards) - 1)
+            data += arc(layout.port(one, "tunnel"), layout.port(other, "tunnel"), depth)[0]
+    return data
+
+
+def detours(evidence: Evidence, layout: Layout) -> Iterator[Element]:
+    """Yield the paths of packets that another node forwards."""
+    found = {
+        (min(name, peer), via, max(name, peer))
+        for name, node in evidence.nodes.items()
+        for peer, via in node["detours"].items()
+    }
+    for names in sorted(found)[:MAX_DETOURS]:
+        cards = [layout.card(each) for each in names]
+        if all(cards) and len(set(cards)) == len(cards):
+            start, via, end = (layout.port(each, "tunnel") for each in cards)
+            depth = 56 if layout.is_detailed else 14
+            (first, middle), (second, _) = arc(start, via, depth), arc(via, end, depth)
+            yield path(first + second, "detour")
+            yield pill(f"detour via {names[1]}", middle, "tunnel", 200)
