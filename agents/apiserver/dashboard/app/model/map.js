@@ -19,6 +19,7 @@
  * @typedef {object} Frame One line of the stream `podwire/map`.
  * @property {string} heading
  * @property {string} summary
+ * @property {number} now The server's Unix time.
  * @property {string} [stale] Why part of the frame is out of date.
  * @property {import("../view/patch.js").Tree} scene
  * @property {{sample: import("../view/patch.js").Tree, text: string}[]} [legend]

@@ -26,6 +26,8 @@ class MapPage {
   /** @type {{since: Date, message: string} | null} Set while the frame is not current. */
   #interruption = { since: new Date(), message: "" };
   #isActing = false;
+  // How far the server's clock is ahead of the browser's.
+  #clockOffsetS = 0;
 
   #toolbar = toolbarView((layer) => this.#toggle(layer));
   #scene = sceneView((key, byKeyboard) => this.#choose(key, byKeyboard));
@@ -119,6 +121,7 @@ class MapPage {
   #receive(frame) {
     const news = announcement(this.#frame?.findings ?? [], frame.findings);
     if (news) setText(this.#announcer, news);
+    if (frame !== this.#frame) this.#clockOffsetS = frame.now - Date.now() / 1000;
     this.#frame = frame;
     this.#interruption = null;
     this.#scene.update(frame);
@@ -167,7 +170,7 @@ class MapPage {
         this.#probe.choose(role, key);
       },
     };
-    const now = (interruption?.since.getTime() ?? Date.now()) / 1000;
+    const now = (interruption?.since.getTime() ?? Date.now()) / 1000 + this.#clockOffsetS;
     const filter = (onlyDrops) => this.#change({ flows: onlyDrops ? "drops" : "" });
     this.#tabs.count("status", frame.findings.length);
     patch(this.#status, ...statusTab(frame, controls, now));

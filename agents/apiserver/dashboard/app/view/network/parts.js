@@ -15,6 +15,14 @@ import { tree } from "../patch.js";
 export const section = (title, ...children) =>
   tree("section", { "data-key": title, "aria-label": title }, tree("h2", {}, title), ...children);
 
+/** Returns a command that wraps between its words, and not at their hyphens. */
+export const commandLine = (command) =>
+  tree(
+    "code",
+    { class: "command" },
+    ...command.split(/( )/).map((word) => (word === " " ? word : tree("span", {}, word))),
+  );
+
 /** Returns the text that stands in for an empty list. */
 export const nothing = (text) => tree("p", { class: "soft empty" }, text);
 
@@ -50,7 +58,7 @@ export function actionRow(action, canAct, { act }) {
     "div",
     { class: "action", "data-key": command },
     canAct ? tree("button", button, label) : tree("span", {}, label),
-    tree("code", {}, command),
+    commandLine(command),
   );
 }
 

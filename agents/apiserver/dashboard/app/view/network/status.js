@@ -2,10 +2,16 @@
 
 import { countdown } from "../../model/map.js";
 import { tree } from "../patch.js";
-import { READ_ONLY, actionRow, nothing, section, subject } from "./parts.js";
+import { READ_ONLY, actionRow, commandLine, nothing, section, subject } from "./parts.js";
 
 const LEVEL_SIGNS = { info: "•", warning: "▲", error: "✕" };
 const CLOCK = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
+
+function remedyOf(text) {
+  const [, advice = text, command] = text.match(/^(.*?: )((?:podwire|kubectl) .*[^.])$/) ?? [];
+  const title = tree("b", {}, "Remedy ");
+  return tree("p", { class: "remedy" }, title, advice, command && commandLine(command));
+}
 
 /**
  * Returns the content of the tab at the Unix time `now`.
@@ -22,7 +28,7 @@ export function statusTab({ findings, timers, faults, events, can_act }, control
       tree("span", { class: "ordinal" }, String(index + 1)),
       subject(controls, key, cause),
       ...effects.map((effect) => tree("p", { class: "soft" }, effect)),
-      remedy && tree("p", { class: "remedy" }, tree("b", {}, "Remedy "), remedy),
+      remedy && remedyOf(remedy),
     );
   const timer = ({ key, text, expires_at }) =>
     tree(
