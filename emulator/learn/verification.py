@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 
 # How long the fault must last by itself.
 LESSON_MINUTES: Final = 10
-# No learner is faster; and 'kubectl rollout restart' has no effect twice within a second.
-READING_S: Final = 5.0
 
 
 def verify(lesson: Lesson, report: Callable[[str], None]) -> None:
@@ -42,7 +40,6 @@ def _verify_shortcut(lesson: Lesson, index: int, report: Callable[[str], None]) 
 async def _solve_immediately(lesson: Lesson, report: Callable[[str], None]) -> None:
     async with _broken_cluster(lesson) as exercise:
         report("the checks pass after the setup and fail after the fault")
-        await asyncio.sleep(READING_S)
         await _solve(lesson, exercise)
         report("the checks pass after the solution")
 

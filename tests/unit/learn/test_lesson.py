@@ -26,7 +26,8 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_every_built_in_lesson_is_listed_and_documented() -> None:
-    assert {path.stem for path in catalog.DIRECTORY.iterdir()} == {*catalog.NAMES}
+    assert {*catalog.DIRECTORY.iterdir()} == {*catalog.FILES.values()}
+    assert " ".join(catalog.NAMES) == "overlay services dns policies bgp gossip mtu conntrack"
     for name in catalog.NAMES:
         lesson = parse(catalog.read_source(name), name)
         assert f"| `{name}` | {lesson.title} |" in PAGE.read_text()

@@ -44,6 +44,11 @@ fault:
     | sed 's/kubernetes cluster.local/kubernetes corp.local/' | kubectl replace -f -
 - kubectl: -n kube-system rollout restart deployment coredns
 - kubectl: -n kube-system rollout status deployment coredns
+# A restart writes the time in seconds, so another one in the same second would have no effect.
+- node: node-0
+  run: |
+    last=$(kubectl -n kube-system get deployment coredns -o yaml | grep restartedAt)
+    while echo "$last" | grep -q "$(date -u +%Y-%m-%dT%H:%M:%S)"; do sleep 0.1; done
 checks:
 - goal: client gets the page at http://web.
   pod: client
