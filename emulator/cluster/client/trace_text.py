@@ -1,25 +1,12 @@
-"""Renders a trace: what happened to one probe, step by step.
+"""Renders the steps of one probe, for ``podwire trace -v``.
 
-There is a heading for each node or pod, a line for each step, and the packet whenever it changed::
-
-    node-0
-          172.17.4.201.55194 > 10.3.0.1.80: Flags [S], ttl 64
-       device  locally generated
-         rule  nat KUBE-SERVICES 2: -d 10.3.0.1/32 -p tcp --dport 80 -j KUBE-SVC-…  # default/web
-          nat  OUTPUT DNAT 10.3.0.1:80 → 10.2.7.3:80
-          172.17.4.201.55194 > 10.2.7.3.80: Flags [S], ttl 64
-        route  10.2.7.3: 10.2.7.0/24 via 10.2.7.0 dev flannel.1 onlink
-
-A rule of nftables has no ``-A``, and after a map the chain that it has chosen.  A jump into a chain
-in which no rule matched is left out.  A verbose trace shows these as well, and packets with
-everything that tcpdump would print.
+There is a heading for each node or pod, a line for each step, and the packet, as tcpdump prints it,
+whenever it changed.
 """
 
 from __future__ import annotations
 
-import itertools
 import re
-import shlex
 from typing import TYPE_CHECKING, Any, Final
 
 if TYPE_CHECKING:
@@ -32,34 +19,14 @@ if TYPE_CHECKING:
 # Steps that change the packet.  The changed packet is printed after them; for other steps, the
 # packet is printed first.
 _CHANGES: Final = ("nat", "encap", "decap")
-# The note is a description of the chain by the program that created it.
-_RULE: Final = re.compile(
-    r"(?P<place>\S+ \S+) rule (?P<number>\d+)(?: \((?P<note>.*?)\))?: (?:-A \S+ ?)?(?P<spec>.*)"
-)
-_COMMENT: Final = re.compile(r'(?:-m comment --)?comment (?:"((?:[^"\\]|\\.)*)"|(\S+)) ?')
-# The continuation of an nftables rule.
-_FOLLOWER: Final = re.compile(r"(?:jump|goto) ([^\s)]+)")
-# Redundant with -p.
-_IMPLIED: Final = ("-m tcp ", "-m udp ", "-m icmp ")
 _CONNTRACK: Final = "conntrack "
 # The first step of a packet, now and in earlier releases.
 _SENT: Final = ("locally generated", "made here")
 
 
-def render(
-    steps: Sequence[Step],
-    pods: Mapping[str, str],
-    *,
-    verbose: bool = False,
-    hidden_comments: str = "",
-) -> str:
-    """The text of ``steps``, oldest first; ``pods`` gives a namespace's pod by the netns name.
-
-    Rules' comments that match ``hidden_comments``, a regular expression, are left out.
-    """
+def render(steps: Sequence[Step], pods: Mapping[str, str]) -> str:
+    """The text of ``steps``, oldest first; ``pods`` gives a namespace's pod by the netns name."""
     steps, again = _without_repetitions(steps)
-    if not verbose:
-        steps = _without_dead_ends(steps)
     lines: list[str] = []
     place, shown = ("", ""), ""
     previous: Step | None = None
@@ -68,8 +35,8 @@ def render(
         if here != place or _came_back(previous, step):
             lines += ["", heading(step, pods)]
             place, shown = here, ""
-        packet = _packet_text(step, verbose=verbose)
-        line = _line(step, previous, verbose=verbose, hidden_comments=hidden_comments)
+        packet = f"{step['packet'].removeprefix('IP ')}, ttl {step['ttl']}"
+        line = _line(step)
         if step["stage"] in _CHANGES:
             lines += [line, f"      {packet}"]
         elif packet != shown:
@@ -130,57 +97,13 @@ def _without_repetitions(steps: Sequence[Step]) -> tuple[list[Step], int]:
     return list(steps[: repeated[0]] if repeated else steps), len(repeated)
 
 
-def _without_dead_ends(steps: Sequence[Step]) -> list[Step]:
-    """Leave out jumps into a chain in which no rule matched."""
-    kept: list[Step] = []
-    for step in reversed(steps):
-        rule = _RULE.match(step["detail"]) if step["stage"] == "hook" else None
-        if rule is not None:
-            chain = _jump(rule["spec"])
-            if chain:
-                table = rule["place"].split()[0]
-                follower = kept[-1]["detail"] if kept else ""
-                if not follower.startswith(f"{table} {chain} rule "):
-                    continue
-        kept.append(step)
-    return kept[::-1]
-
-
-def _jump(spec: str) -> str:
-    """The user-defined chain that is the rule's target, else ""."""
-    # Code that only starts clusters need not import the packet filter.
-    from podwire.emulator.net.stack.netfilter.registry import STANDARD_VERDICTS, TARGETS
-
-    if "-j" not in spec and "-g" not in spec:
-        found = _FOLLOWER.search(spec)
-        return found[1] if found else ""
-    words = shlex.split(spec)
-    for flag, target in itertools.pairwise(words):
-        if flag in ("-j", "-g") and target not in (*STANDARD_VERDICTS, *TARGETS):
-            return target
-    return ""
-
-
-def _line(step: Step, previous: Step | None, *, verbose: bool, hidden_comments: str) -> str:
+def _line(step: Step) -> str:
     stage, detail = step["stage"], step["detail"]
     if stage == "hook":
-        if detail.startswith(_CONNTRACK):
-            stage, detail = "conntrack", detail.removeprefix(_CONNTRACK)
-        else:
-            stage = "rule"
-            if not verbose and (rule := _RULE.match(detail)):
-                before = _RULE.match(previous["detail"]) if previous is not None else None
-                # The note is printed only at the first rule of the chain.
-                is_first = before is None or before["place"] != rule["place"]
-                note = rule["note"] or "" if is_first else ""
-                short = _short_rule(rule["spec"], note, hidden_comments)
-                detail = f"{rule['place']} {rule['number']}: {short}"
+        stage = "conntrack" if detail.startswith(_CONNTRACK) else "rule"
+        detail = detail.removeprefix(_CONNTRACK)
     elif detail in _SENT:
         detail = _SENT[0]
-    elif stage == "drop" and previous is not None and previous["stage"] == "hook" and not verbose:
-        # The rule that dropped it is the line above.
-        reason, _, text = detail.partition(": ")
-        detail = f"{reason}, by this rule" if text.startswith(previous["detail"]) else detail
     return f"{stage:>11}  {detail}"
 
 
@@ -189,24 +112,3 @@ def comments(rule: MatchedRule, hidden_comments: str) -> str:
     texts = rule["comment"].split("; ")
     shown = [text for text in texts if text and not re.fullmatch(hidden_comments, text)]
     return f"  # {'; '.join(shown)}" if shown else ""
-
-
-def _short_rule(spec: str, note: str, hidden_comments: str) -> str:
-    """A rule as iptables-save prints it, with its comments and the chain's note at the end."""
-    comments = [found[1] or found[2] for found in _COMMENT.finditer(spec)]
-    spec = _COMMENT.sub("", spec)
-    for words in _IMPLIED:
-        spec = spec.replace(words, "")
-    shown = [note] if note else []
-    shown += [text for text in comments if not re.fullmatch(hidden_comments, text)]
-    return spec.rstrip() + (f"  # {'; '.join(shown)}" if shown else "")
-
-
-def _packet_text(step: Step, *, verbose: bool) -> str:
-    """The packet as tcpdump prints it; unless verbose, without TCP's details."""
-    text, ttl = step["packet"].removeprefix("IP "), f", ttl {step['ttl']}"
-    if verbose:
-        return f"{text}{ttl}"
-    text = re.sub(r"(Flags \[[^]]*\]).*", r"\1", text)
-    text = re.sub(r", length \d+$", "", text)
-    return text.replace(", flags [I] (0x08), vni", " vni") + ttl

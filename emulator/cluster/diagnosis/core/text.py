@@ -39,7 +39,7 @@ def render(
         for each in attempt.exchanges:
             port = f":{each.port}" if each.port else ""
             title = f"== {each.purpose}, {each.protocol.upper()} {each.address}{port}: {each.text}"
-            steps = trace_text.render(each.steps, pods, verbose=True)
+            steps = trace_text.render(each.steps, pods)
             blocks.append([title, steps.rstrip("\n")] if each.steps else [title])
     blocks.append([*_lines(short_path(attempt, pods), hidden_comments)])
     ending = {"Result": result + measurements(attempt), "Cause": cause, "Remedy": remedy}
