@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 from podwire.agents import networks
@@ -11,6 +12,7 @@ from podwire.emulator.cluster.diagnosis.core.attempt import Attempt
 from podwire.emulator.cluster.diagnosis.core.causes import explain
 from podwire.emulator.cluster.diagnosis.core.finding import Depth, Finding, Subject
 from podwire.emulator.cluster.diagnosis.core.routing.settings import unconnected_pods
+from podwire.emulator.cluster.diagnosis.core.services.explainer import judged
 from podwire.emulator.cluster.diagnosis.core.services.pods import why_not_ready
 from podwire.emulator.cluster.diagnosis.gather import gather
 from podwire.emulator.cluster.diagnosis.probing import Options, Prober
@@ -70,6 +72,9 @@ async def trace(
         if Traced(attempt, probes, {}, None).delivered:
             inspected = _with_only(status, {*sender.nodes, *sender.silent})
     evidence = await gather(api, inspected, transport)
+    probes = [each._replace(exchange=judged(attempt, each.exchange, evidence)) for each in probes]
+    exchanges = tuple(judged(attempt, each, evidence) for each in attempt.exchanges)
+    attempt = replace(attempt, exchanges=exchanges)
     pods = {
         owner.namespace["name"]: pod["metadata"]["name"]
         for address, pod in evidence.pods_by_address.items()

@@ -354,15 +354,14 @@ async def test_only_a_404_of_the_controller_has_a_cause(podwire_cluster: Cluster
     await cluster.apply(ingress(path="/api"))
     await asyncio.sleep(SETTLE_S)
     assert await cluster.diagnose() == []
-    assert (await cluster.trace("client", "http://shop.test/api/x")).cause == ""
-    assert (
-        "no rule for the path /apix"
-        in (await cluster.trace("client", "http://shop.test/apix")).cause
-    )
+    served = await cluster.trace("client", "http://shop.test/api/x")
+    assert (served.delivered, served.cause) == (True, "")
+    unmatched = await cluster.trace("client", "http://shop.test/apix")
+    assert_cause(unmatched, "no rule for the path /apix")
+    assert "HTTP 404" in served.reason
+    assert "HTTP 404" in unmatched.reason
     (address,) = (await cluster.get("ingress/shop"))["status"]["loadBalancer"]["ingress"]
-    assert (
-        "rules for shop.test" in (await cluster.trace("client", f"http://{address['ip']}/")).cause
-    )
+    assert_cause(await cluster.trace("client", f"http://{address['ip']}/"), "rules for shop.test")
 
 
 @pytest.mark.podwire(time="virtual", nodes=2)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.emulator.cluster.diagnosis.core.services import addresses, listeners, traffic
@@ -36,14 +37,20 @@ def explain(attempt: Attempt, evidence: Evidence) -> Finding | None:
     return punctuated(found) if found else None
 
 
+def judged(attempt: Attempt, exchange: Exchange, evidence: Evidence) -> Exchange:
+    """Return ``exchange``, as a failure if it is an Ingress controller's 404 for lack of a rule."""
+    if exchange.http_status == 404 and _of_response(attempt, exchange, evidence):
+        return replace(exchange, result="http-error")
+    return exchange
+
+
 def _first_cause(attempt: Attempt, evidence: Evidence) -> Finding | None:
     target = attempt.destination
     exchanges = [each for each in attempt.exchanges if each.purpose != "lookup"]
     if not exchanges and target.kind == "Ingress":
         ingress = evidence.get("Ingress", target.name, target.namespace)
         return why_no_address(ingress, evidence) if ingress else None
-    # An Ingress controller responds with 404 if no rule matches.
-    failed = [each for each in exchanges if each.failed or each.http_status == 404]
+    failed = [each for each in exchanges if each.failed]
     if attempt.lookup and attempt.lookup.error and not failed:
         return _no_address(attempt, attempt.lookup, evidence)
     return next(filter(None, (_of_exchange(attempt, each, evidence) for each in failed)), None)
