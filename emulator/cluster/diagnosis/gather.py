@@ -11,7 +11,7 @@ from podwire.agents import networks
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.emulator.cluster.diagnosis.core.evidence import Evidence
-from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client import resource
 from podwire.emulator.kube.client.errors import ApiError
@@ -149,5 +149,7 @@ async def _inspect(
             return await client.inspect()
     except TimeoutError:
         return f"{name} has not responded for {timeout_s:.0f} s: its process is stopped or stuck"
+    except OutdatedNodeError:
+        raise
     except PodwireError as error:
         return str(error)

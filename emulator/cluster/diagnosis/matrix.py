@@ -16,7 +16,7 @@ from podwire.emulator.cluster.diagnosis.core.matrix import (
     verdict,
 )
 from podwire.emulator.cluster.diagnosis.targets import Targets
-from podwire.emulator.host.control.node import NodeClient
+from podwire.emulator.host.control.node import NodeClient, OutdatedNodeError
 from podwire.emulator.host.control.transport import UNIX_SOCKETS
 from podwire.emulator.kube.client.resource import ENDPOINTSLICES, PODS, SERVICES
 from podwire.emulator.net.faults import ProcessFault
@@ -84,6 +84,8 @@ async def trace_matrix(
                 raise PodwireError(f"{node} is not a machine of this cluster")
             async with turns:
                 return await _row(machines[node], ip, targets, timeout_s or TIMEOUT_S, transport)
+        except OutdatedNodeError:
+            raise
         except PodwireError as error:
             notes.append(f"{name} sent nothing: {error}")
             return {each.label: "not-sent" for each in targets}

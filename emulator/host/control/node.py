@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from podwire.emulator.base.control_methods import NodeMethod
+from podwire.emulator.base.errors import UsageError
 from podwire.emulator.host.control.client import TypedClient
 
 if TYPE_CHECKING:
@@ -28,8 +29,25 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import NodeState, Session
 
 
+class OutdatedNodeError(UsageError):
+    """A node runs a release that lacks a method."""
+
+
 class NodeClient(TypedClient):
     """A connection to a node, with one method for each ``NodeMethod``."""
+
+    async def _call_recent(self, method: NodeMethod, **params: Any) -> Any:
+        """Call a method that earlier releases lack; their nodes cause OutdatedNodeError."""
+        try:
+            return await self._call(method, **params)
+        except UsageError as error:
+            # The releases differ in the rest of the message.
+            if "(this process serves:" not in str(error):
+                raise
+            raise OutdatedNodeError(
+                "an earlier release of Podwire started this cluster; restart it with "
+                "'podwire stop' and 'podwire start' to use this command"
+            ) from None
 
     async def status(self) -> NodeStatus:
         """Return the node's status."""
@@ -84,7 +102,7 @@ class NodeClient(TypedClient):
         ``brief`` is for polling: it leaves out the pods' namespaces, the kernel's tables,
         kube-proxy's ports, and all but 32 healthy sessions of each protocol.
         """
-        return cast("NodeState", await self._call(NodeMethod.INSPECT, brief=brief))
+        return cast("NodeState", await self._call_recent(NodeMethod.INSPECT, brief=brief))
 
     async def sessions(self) -> list[Session]:
         """Return only the ``sessions`` of ``inspect``."""
@@ -125,20 +143,22 @@ class NodeClient(TypedClient):
 
     async def trace_arm_all(self, probes: Sequence[PlannedProbe], timeout_s: float) -> None:
         """Start recording the steps of probes that will wait for ``timeout_s``."""
-        await self._call(NodeMethod.TRACE_ARM_ALL, probes=list(probes), timeout_s=float(timeout_s))
+        await self._call_recent(
+            NodeMethod.TRACE_ARM_ALL, probes=list(probes), timeout_s=float(timeout_s)
+        )
 
     async def probe_all(
         self, probes: Sequence[PlannedProbe], timeout_s: float
     ) -> list[ProbeOutcome]:
         """Send several probes that this node has prepared, and wait for the responses."""
-        outcomes = await self._call(
+        outcomes = await self._call_recent(
             NodeMethod.PROBE_ALL, probes=list(probes), timeout_s=float(timeout_s)
         )
         return cast("list[ProbeOutcome]", outcomes)
 
     async def trace_collect_all(self, probes: Sequence[PlannedProbe]) -> list[list[Step]]:
         """Stop recording these probes, and return the steps of each."""
-        steps = await self._call(NodeMethod.TRACE_COLLECT_ALL, probes=list(probes))
+        steps = await self._call_recent(NodeMethod.TRACE_COLLECT_ALL, probes=list(probes))
         return cast("list[list[Step]]", steps)
 
     async def probe_lookup(
@@ -148,7 +168,7 @@ class NodeClient(TypedClient):
 
         Returns None if no container has started, or if ``hosts_only`` finds nothing.
         """
-        outcome = await self._call(
+        outcome = await self._call_recent(
             NodeMethod.PROBE_LOOKUP,
             namespace=namespace,
             pod=pod,
@@ -170,7 +190,7 @@ class NodeClient(TypedClient):
         timeout_s: float,
     ) -> RequestOutcome:
         """Send an HTTP request, over TLS unless ``server_name`` is ""."""
-        outcome = await self._call(
+        outcome = await self._call_recent(
             NodeMethod.PROBE_REQUEST,
             src=src,
             dst=dst,
@@ -187,7 +207,9 @@ class NodeClient(TypedClient):
 
         Returns the full-size probes of the client and of the server, or none without a connection.
         """
-        planned = await self._call(NodeMethod.PROBE_HOLD, probe=probe, timeout_s=float(timeout_s))
+        planned = await self._call_recent(
+            NodeMethod.PROBE_HOLD, probe=probe, timeout_s=float(timeout_s)
+        )
         return cast("list[PlannedProbe]", planned)
 
     async def probe_full_size(
@@ -197,14 +219,14 @@ class NodeClient(TypedClient):
 
         Returns None if there is nothing to test.
         """
-        outcome = await self._call(
+        outcome = await self._call_recent(
             NodeMethod.PROBE_FULL_SIZE, probe=probe, mtu=mtu, timeout_s=float(timeout_s)
         )
         return cast("ProbeOutcome | None", outcome)
 
     async def probe_release(self, probe: PlannedProbe) -> None:
         """Reset the connection of ``probe_hold``."""
-        await self._call(NodeMethod.PROBE_RELEASE, probe=probe)
+        await self._call_recent(NodeMethod.PROBE_RELEASE, probe=probe)
 
     # Convergence
 
