@@ -293,7 +293,7 @@ async def test_calico(podwire_cluster: Cluster) -> None:
 @pytest.mark.podwire(time="virtual", file=Path(__file__).with_name("calico-without-tunnel.yaml"))
 async def test_row_76_no_tunnel_between_subnets(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
-    await set_scene(cluster)
+    await set_scene(cluster, is_routable=False)
     await asyncio.sleep(SETTLE_S)
     trace = await cluster.trace("client", "web:80")
     assert all(map(trace.cause.count, ("tunnel", "router"))), trace.text

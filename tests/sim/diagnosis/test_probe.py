@@ -86,7 +86,7 @@ async def test_targets_names_and_endpoints(podwire_cluster: Cluster) -> None:
 
 
 @pytest.mark.podwire(time="virtual")
-async def test_loss_latency_size_and_the_matrix(podwire_cluster: Cluster) -> None:
+async def test_rows_63_69_70_and_the_matrix(podwire_cluster: Cluster) -> None:
     cluster, clock = podwire_cluster, asyncio.get_running_loop().time
     await set_scene(cluster)
 

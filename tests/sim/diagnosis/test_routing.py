@@ -147,7 +147,7 @@ def test_row_66_full_subnet(tmp_path: Path) -> None:
 def test_unworkable_settings(tmp_path: Path, network: dict[str, object], fact: str) -> None:
     async def check() -> None:
         async with cluster_of(tmp_path, network=network, **TWO_SUBNETS) as cluster:
-            await set_scene(cluster)
+            await set_scene(cluster, is_routable=False)
             await only_finding(cluster, fact, traced=True)
 
     podwire.run(check, time="virtual")
