@@ -386,6 +386,14 @@ async def no_dns(cluster: Cluster) -> None:
         assert not cluster.has_dns
 
 
+@check("second", "systemPods")
+async def system_pods(cluster: Cluster) -> None:
+    for name in ("kube-proxy", "calico-node"):
+        ready = await cluster.wait(f"daemonset/{name}", namespace="kube-system", timeout=DEADLINE_S)
+        assert ready
+        assert ready["status"]["numberReady"] == len(cluster.nodes)
+
+
 @check("second", "controlTraffic")
 async def control_traffic_is_emulated(cluster: Cluster) -> None:
     await sh(cluster, "node-0", "iptables -t raw -A OUTPUT -p tcp --dport 6443")

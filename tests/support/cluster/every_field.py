@@ -79,6 +79,7 @@ SECOND_FILE: File = {
     "nodes": 2,
     "era": "2018",
     "dns": False,
+    "systemPods": True,
     "controlTraffic": "emulated",
     "network": {
         "type": "calico",
