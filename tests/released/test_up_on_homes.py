@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -22,6 +24,23 @@ pytestmark = [
 # Earlier releases gave pods other addresses after a reboot, and nodes get others of this host if
 # another cluster has those that they had.
 ADDRESSES = (".subsets[", ".endpoints[", ".cni.projectcalico.org/", ".podwire.dev/underlay")
+POD_SUBNETS = "podwire.dev/pod-subnets"
+CALICO_BLOCK = re.compile(r"/calico/ipam/v2/host/([^/]+)/ipv4/block/(.+)-(\d+)")
+
+
+def take_calico_subnets(folder: Path, stored: dict[str, Any]) -> dict[str, set[str]]:
+    """Return the blocks that each node held in etcd, and remove its annotation from ``stored``.
+
+    Earlier releases updated the annotation late, so a stored one can lack a node's newest block.
+    """
+    blocks: dict[str, set[str]] = {}
+    for key in json.loads((folder / "etcd.json").read_text())["keys"]:
+        if found := CALICO_BLOCK.fullmatch(key):
+            blocks.setdefault(found[1], set()).add(f"{found[2]}/{found[3]}")
+    for node, held in blocks.items():
+        annotation = stored[f"Node/{node}"]["metadata"]["annotations"].pop(POD_SUBNETS, "")
+        assert {*filter(None, annotation.split(","))} <= held
+    return blocks
 
 
 @pytest.mark.parametrize("folder", HOMES)
@@ -42,9 +61,17 @@ def test_up_continues_a_stored_cluster(folder: Path, tmp_path: Path) -> None:
         for place in before:
             if place.startswith(CHANGING):
                 before[place] = {"metadata": before[place]["metadata"]}
+        subnets = take_calico_subnets(folder, before)
         changed = lacks(objects(kubectl), before)
         assert [each for each in changed if not any(part in each for part in ADDRESSES)] == []
         kubectl("wait", "-n", "shop", "--for=condition=Ready", "pod", "-l", "app", "--timeout=60s")
+
+        def annotated() -> dict[str, set[str]]:
+            nodes = json.loads(kubectl("get", "nodes", "-o", "json"))["items"]
+            found = {each["metadata"]["name"]: each["metadata"]["annotations"] for each in nodes}
+            return {node: {*found[node].get(POD_SUBNETS, "").split(",")} for node in subnets}
+
+        wait_until(f"the nodes are annotated with {subnets}", lambda: annotated() == subnets)
         (node, *_) = json.loads(checkout.podwire("status", *named, "-o", "json"))["nodes"]
 
         def page() -> str:
