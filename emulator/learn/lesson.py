@@ -68,7 +68,7 @@ class Lesson:
     """The contents of a lesson file."""
 
     title: str
-    story: str
+    scenario: str
     concept: str
     question: str
     look: str
@@ -90,14 +90,14 @@ def parse(text: str, file: str) -> Lesson:
     try:
         documents = [each for each in load_yaml(text) if each is not None]
         if len(documents) != 1 or not isinstance(documents[0], dict):
-            raise UsageError("expected one YAML mapping with title, story and the other fields")
+            raise UsageError("expected one YAML mapping with title, scenario and the other fields")
         return _lesson(documents[0])
     except UsageError as error:
         raise UsageError(f"{file}: {error}") from None
 
 
 def _lesson(document: dict[Any, Any]) -> Lesson:
-    texts = ("title", "story", "concept", "question", "look", "explanation")
+    texts = ("title", "scenario", "concept", "question", "look", "explanation")
     lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts")
     top = _fields(document, TOP, (*texts, "cluster", "settle", *lists))
     cluster, machines = _cluster(top.get("cluster", {}))
@@ -113,7 +113,7 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
 
     return Lesson(
         title=" ".join(_required(top, "title").split()),
-        story=_required(top, "story"),
+        scenario=_required(top, "scenario"),
         concept=_optional(top, "concept"),
         question=_required(top, "question"),
         look=_optional(top, "look"),

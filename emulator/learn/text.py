@@ -36,12 +36,12 @@ def for_cluster(text: str, cluster: str) -> str:
 
 
 def introduction(lesson: Lesson, cluster: str) -> str:
-    """The story, the question, and how to continue."""
+    """The scenario, the question, and how to continue."""
     look = f'eval "$(podwire env)"  # first: point kubectl at this cluster\n{lesson.look}'
     goals = "\n".join(f"- {check.goal}" for check in lesson.checks)
     actions = "\n".join(learn_command(each, cluster) for each in ("check", "hint", "stop"))
     parts = (
-        f"{lesson.title}\n{'=' * len(lesson.title)}\n\n{lesson.story}",
+        f"{lesson.title}\n{'=' * len(lesson.title)}\n\n{lesson.scenario}",
         _section("Background", lesson.concept),
         _section("Your task", f"{lesson.question}\n\n{goals}"),
         _section("Look around (without kubectl, use 'podwire kubectl')", look.strip()),

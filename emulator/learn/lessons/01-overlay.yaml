@@ -1,5 +1,5 @@
 title: Pods on different nodes cannot talk
-story: |
+scenario: |
   Last night, the security team hardened node-1. Today all nodes are Ready and all
   pods are Running, but the pod client on node-0 cannot reach web on node-1.
 concept: |

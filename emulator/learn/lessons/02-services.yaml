@@ -1,5 +1,5 @@
 title: A Service refuses connections
-story: |
+scenario: |
   A colleague tidied up the manifest of the Service web. Its pod is Running and Ready,
   but every request to the Service is now refused.
 concept: |

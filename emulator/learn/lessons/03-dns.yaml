@@ -1,5 +1,5 @@
 title: Addresses work, names do not
-story: |
+scenario: |
   Someone started to adapt the cluster to the company's naming rules and went on
   vacation. Since then, client reaches the Service web by its address, but not by name.
 concept: |

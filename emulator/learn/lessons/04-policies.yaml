@@ -1,5 +1,5 @@
 title: A NetworkPolicy locks out the wrong pod
-story: |
+scenario: |
   Only the pod client may use the Service web, so your team wrote a NetworkPolicy. It
   passed the review, and it does keep the pod intruder out. It also keeps client out.
 concept: |

@@ -1,5 +1,5 @@
 title: The routes to a node's pods are gone
-story: |
+scenario: |
   A firewall change on node-1 seemed harmless, until the routing daemons restarted.
   Now client on node-0 cannot reach web on node-1, although both nodes are Ready.
 concept: |

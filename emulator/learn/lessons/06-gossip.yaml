@@ -1,5 +1,5 @@
 title: A running node is declared dead
-story: |
+scenario: |
   Kubernetes reports node-1 as Ready, and it answers ping. Yet the other nodes have
   removed their routes to its pods, and client cannot reach web.
 concept: |

@@ -1,5 +1,5 @@
 title: Small pages load, large ones hang
-story: |
+scenario: |
   After network maintenance on node-1, all health checks pass and web's start page
   loads. But the download of /report never finishes.
 concept: |

@@ -1,5 +1,5 @@
 title: One node opens no new connections
-story: |
+scenario: |
   A performance tuning script ran on node-1. Established connections there still work,
   but new ones from the pod client time out. The same request from node-0 succeeds.
 concept: |

@@ -45,7 +45,7 @@ def test_files_from_windows_are_read(tmp_path: Path, encoding: str) -> None:
     [
         ({"hint": ["x"]}, "hint: unknown field (known: title, "),
         ({"title": None}, "title: missing or empty"),
-        ({"story": "\x1b[2J"}, "story: remove the control character"),
+        ({"scenario": "\x1b[2J"}, "scenario: remove the control character"),
         ({"hints": [{"Try": "ping"}]}, "hints[0]: expected text, found a mapping; put it in"),
         ({"checks": []}, "checks: expected a list of 1 to 50"),
         ({"checks": [{"goal": "x", "kubectl": "x", "exitCode": 300}]}, "checks[0].exitCode: must"),
