@@ -8,22 +8,24 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.client.status import fetch_status
 from podwire.emulator.cluster.diagnosis.tracing import trace
+from podwire.emulator.cluster.map.core.probe.report import report_of
+from podwire.emulator.cluster.map.core.probe.way import way_of
 from podwire.emulator.kube.apimachinery.status import StatusError
 from podwire.emulator.ui.commands import command_line, probe_request
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.diagnosis.traced import Traced
+    from podwire.emulator.cluster.map.core.probe.way import Way
     from podwire.emulator.cluster.map.source import MapSource
 
 MAX_KEPT: Final = 16
 
 
 class Probes:
-    """The last ``MAX_KEPT`` traces of a cluster."""
+    """The ways of the last ``MAX_KEPT`` probes of a cluster."""
 
     def __init__(self, source: MapSource) -> None:
         self._source = source
-        self._kept: dict[str, Traced] = {}
+        self._kept: dict[str, Way] = {}
 
     async def send(self, body: bytes) -> dict[str, Any]:
         """Run a trace; return its ID, its command and its result, or raise the command's error."""
@@ -40,14 +42,19 @@ class Probes:
         )
         # Random, so that a URL from an earlier run does not select another probe.
         name = secrets.token_hex(4)
-        self._kept[name] = traced
+        self._kept[name] = way_of(traced)
         if len(self._kept) > MAX_KEPT:
             del self._kept[next(iter(self._kept))]
         command = command_line(wanted.arguments(cluster))
-        return {"id": name, "command": command, "trace": traced.to_json()}
+        return {
+            "id": name,
+            "command": command,
+            "trace": traced.to_json(),
+            "report": report_of(traced),
+        }
 
-    def find(self, name: str) -> Traced:
-        """Return a result; raises StatusError 404."""
+    def find(self, name: str) -> Way:
+        """Return the way of a probe; raises StatusError 404."""
         if name not in self._kept:
             text = f"probe {name!r} not found: only the last {MAX_KEPT} are kept; send it again"
             raise StatusError(404, "NotFound", text)
