@@ -13,6 +13,7 @@ from podwire.emulator.cluster.client.faults import injector_of
 from podwire.emulator.cluster.diagnosis.matrix import trace_matrix
 from podwire.emulator.cluster.diagnosis.probing import DEFAULT_TIMEOUT_S, PATIENT_TIMEOUT_S
 from podwire.emulator.cluster.diagnosis.tracing import trace
+from podwire.emulator.cluster.map import trace_files
 from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.kube.client.rest import RestClient
 
@@ -52,6 +53,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-v", "--verbose", action="store_true", help="show every step, rule and packet field"
     )
     parser.add_argument(
+        "--svg", metavar="FILE", help="also write the path on the map as an SVG image"
+    )
+    parser.add_argument(
+        "--html",
+        metavar="FILE",
+        help="also write the path on the map as a web page with each stage's rule and headers",
+    )
+    parser.add_argument(
         "--matrix",
         action="store_true",
         help="probe the namespace's Services and pods from each of its pods; takes no FROM or TO",
@@ -87,12 +96,21 @@ def _check_form(args: argparse.Namespace) -> None:
             raise UsageError("FROM and TO are required, as in 'podwire trace client web:80'")
     elif args.source is not None or args.udp or args.insecure or args.verbose:
         raise UsageError("--matrix cannot be combined with FROM, TO, --udp, --insecure or -v")
+    elif _files(args):
+        raise UsageError("--matrix cannot be combined with --svg or --html, which show one path")
+
+
+def _files(args: argparse.Namespace) -> dict[str, str]:
+    named = {"--svg": args.svg, "--html": args.html}
+    return {option: name for option, name in named.items() if name is not None}
 
 
 async def _run(args: argparse.Namespace) -> int:
     if args.timeout is not None and not 0 < args.timeout < math.inf:
         raise UsageError(f"--timeout must be a positive number of seconds, got {args.timeout:g}")
     _check_form(args)
+    files = _files(args)
+    trace_files.check(files)
     is_json = args.output == "json"
     status = await fetch_status(args)
     async with RestClient(
@@ -115,5 +133,11 @@ async def _run(args: argparse.Namespace) -> int:
             timeout_s=args.timeout,
             insecure=args.insecure,
         )
-    print(json.dumps(traced.to_json(), indent=2) if is_json else traced.text(verbose=args.verbose))
+        snapshot = await trace_files.snapshot_for(traced, api, status) if files else None
+    try:
+        if snapshot is not None:
+            trace_files.write(files, traced, snapshot)
+    finally:
+        text = traced.text(verbose=args.verbose)
+        print(json.dumps(traced.to_json(), indent=2) if is_json else text)
     return 0 if traced.delivered else 1

@@ -35,6 +35,13 @@ class Leg(NamedTuple):
     stops: tuple[Stop, ...]
     service: str = ""
     dropped: bool = False
+    # Whether it stands for whole exchanges, such as a lookup, and is shown at the client.
+    is_at_client: bool = False
+
+    @property
+    def is_back(self) -> bool:
+        """Whether the packet is a reply or an ICMP error."""
+        return self.kind in ("reply", "error")
 
 
 class Way(NamedTuple):
@@ -68,14 +75,14 @@ def way_of(traced: Traced) -> Way:
     start = Stop(client.node, key("pod", client.pod, client.namespace) if client.pod else "")
     legs = []
     for stage in traced.path:
-        # A lookup or a request has the steps of whole exchanges, but is shown at the client.
         is_at_client = stage["before"] is None
         stops = [start] if is_at_client else [*_stops(stage, pods)] or [Stop(stage["node"])]
         if stage["kind"] == "send":
             stops.insert(0, start)
         distinct = tuple(stop for stop, _ in itertools.groupby(stops))
         service = _service(stage, evidence)
-        legs.append(Leg(stage["kind"], stage["summary"], distinct, service, stage["dropped"]))
+        kind, summary, dropped = stage["kind"], stage["summary"], stage["dropped"]
+        legs.append(Leg(kind, summary, distinct, service, dropped, is_at_client))
     return Way(tuple(legs), _target(traced), traced.cause)
 
 
