@@ -19,6 +19,7 @@ class NodeMethod(StrEnum):
     ROUTES_TO = auto()
     INSPECT = auto()
     SESSIONS = auto()
+    TRAFFIC = auto()
     PROBE_PLAN = auto()
     TRACE_ARM = auto()
     PROBE = auto()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from typing import TYPE_CHECKING, cast
 
@@ -18,7 +19,7 @@ from podwire.emulator.net.topology import mac_of
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Callable
+    from collections.abc import AsyncGenerator, Callable
 
     from podwire.agents.kubelet.pod_sockets import PodSockets
     from podwire.agents.node.commands import NodeCommands
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.services import Services
     from podwire.agents.node.uplink import Uplink
     from podwire.emulator.host.control.node_messages import NodeStatus
-    from podwire.emulator.host.control.node_state import NodeState, Session
+    from podwire.emulator.host.control.node_state import Conversation, NodeState, Session
     from podwire.emulator.host.role import RoleEnv
     from podwire.emulator.host.sockets.control import Call
     from podwire.emulator.net.stack.kernel import Kernel
@@ -65,6 +66,7 @@ class Handlers:
                 NodeMethod.STATUS: self._status,
                 NodeMethod.INSPECT: self._inspect,
                 NodeMethod.SESSIONS: self._sessions,
+                NodeMethod.TRAFFIC: self._traffic,
                 NodeMethod.EXEC: commands.exec,
                 NodeMethod.SET_FAULTS: self._services.faults.set_faults,
                 NodeMethod.READ_CUTS: self._services.faults.read_cuts,
@@ -186,6 +188,14 @@ class Handlers:
         from podwire.agents.node.control.daemon_state import all_wants, sessions_of
 
         return sessions_of(self._services, all_wants(self._services))
+
+    async def _traffic(self, call: Call) -> AsyncGenerator[list[Conversation], None]:
+        from podwire.agents.node.control.traffic import reports
+
+        interval_s = call.param("interval_s", float)
+        async with contextlib.aclosing(reports(self._kernel, self._config, interval_s)) as found:
+            async for each in found:
+                yield each
 
     def _faults(self) -> list[str]:
         faults = [] if self._services.pods is None else [*self._services.pods.faults()]

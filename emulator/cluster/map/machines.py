@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
 
 if TYPE_CHECKING:
-    from podwire.emulator.host.control.node_state import NodeState
+    from podwire.emulator.host.control.node_state import Conversation, NodeState
     from podwire.emulator.host.control.transport import Connector
 
 # When brief states suffice, every so many are complete anyway.
 COMPLETE_EVERY: Final = 8
+# Further reports of traffic between two polls are discarded.
+MAX_CONVERSATIONS: Final = 2048
 
 
 class WatchedMachine:
@@ -31,6 +34,12 @@ class WatchedMachine:
         self.read_at = 0.0
         self.needs_complete = True
         self.replied = asyncio.Event()
+        self._conversations: list[Conversation] = []
+
+    def take_traffic(self) -> list[Conversation]:
+        """Return what the machine has reported since the last call."""
+        found, self._conversations = self._conversations, []
+        return found
 
     def ask(self) -> bool:
         """Request the state; return False if the previous request is still outstanding."""
@@ -49,20 +58,31 @@ class WatchedMachine:
             return f"{self.name} does not respond: its process is stopped or stuck"
         return self._error
 
-    async def run(self) -> None:
-        """Serve ``ask`` until cancelled, and connect again after a failure."""
+    async def run(self, interval_s: float) -> None:
+        """Serve ``ask`` until cancelled, and receive the traffic of every ``interval_s``."""
         while True:
             await self._wanted.wait()
             try:
-                async with NodeClient(self.address, self._transport) as client:
+                async with (
+                    NodeClient(self.address, self._transport) as client,
+                    asyncio.TaskGroup() as group,
+                ):
+                    group.create_task(self._count(client, interval_s), name="map.traffic")
                     while True:
                         await self._wanted.wait()
                         self.state = await self._read(client)
                         self.read_at = asyncio.get_running_loop().time()
                         self._finish("")
-            except (PodwireError, OSError) as error:
+            except* (PodwireError, OSError) as errors:
                 self.state = None
-                self._finish(str(error))
+                self._finish(str(errors.exceptions[0]))
+
+    async def _count(self, client: NodeClient, interval_s: float) -> None:
+        # ``_read`` reports a broken connection.
+        with contextlib.suppress(PodwireError, OSError):
+            async with contextlib.aclosing(client.traffic(interval_s)) as reports:
+                async for each in reports:
+                    self._conversations += each[: MAX_CONVERSATIONS - len(self._conversations)]
 
     def _finish(self, error: str) -> None:
         self._error, self._asked_at = error, None

@@ -15,6 +15,7 @@ from podwire.emulator.cluster.map.core import pace
 from podwire.emulator.cluster.map.core.frame import Observation
 from podwire.emulator.cluster.map.core.snapshot import Snapshot, key
 from podwire.emulator.cluster.map.core.timers import timers
+from podwire.emulator.cluster.map.core.traffic import Traffic
 from podwire.emulator.cluster.map.machines import WatchedMachine
 from podwire.emulator.cluster.map.objects import WatchedObjects
 from podwire.emulator.net.faults import ProcessFault
@@ -54,6 +55,7 @@ class Poller:
         self._status: ClusterStatus | None = None
         self._status_error = ""
         self._earlier: list[Finding] = []
+        self._traffic = Traffic(clock())
         self._cost_s = 0.0
         self._average_cost_s = 0.0
 
@@ -113,7 +115,9 @@ class Poller:
         for name, address in wanted.items():
             if name not in self._machines:
                 machine = WatchedMachine(name, address, self._transport, len(self._machines))
-                task = self._group.create_task(machine.run(), name=f"map.machine.{name}")
+                task = self._group.create_task(
+                    machine.run(pace.interval_s(len(wanted), 0)), name=f"map.machine.{name}"
+                )
                 self._machines[name] = (machine, task)
 
     def _evidence(self, status: ClusterStatus) -> Evidence:
@@ -138,7 +142,9 @@ class Poller:
         current = replace(evidence, objects={}, dns_logs={}) if evidence.api_error else evidence
         found = causes.diagnose(current)
         findings, self._earlier = causes.lasting(found, self._earlier), found
-        snapshot = Snapshot(evidence, tuple(findings))
+        reports = {name: each.take_traffic() for name, (each, _) in self._machines.items()}
+        self._traffic.update(evidence, reports, now)
+        snapshot = Snapshot(evidence, tuple(findings), self._traffic.flows(), self._traffic.loads())
         self._events.observe(snapshot, now)
         offset = now - asyncio.get_running_loop().time()
         read_at = {name: each.read_at + offset for name, (each, _) in self._machines.items()}

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
         RequestOutcome,
         Step,
     )
-    from podwire.emulator.host.control.node_state import NodeState, Session
+    from podwire.emulator.host.control.node_state import Conversation, NodeState, Session
 
 
 class OutdatedNodeError(UsageError):
@@ -107,6 +107,10 @@ class NodeClient(TypedClient):
     async def sessions(self) -> list[Session]:
         """Return only the ``sessions`` of ``inspect``."""
         return cast("list[Session]", await self._call(NodeMethod.SESSIONS))
+
+    def traffic(self, interval_s: float) -> AsyncGenerator[list[Conversation], None]:
+        """Count the node's traffic until the generator is closed; idle intervals yield nothing."""
+        return self._stream(NodeMethod.TRAFFIC, interval_s=float(interval_s))
 
     async def routes_to(self, addresses: list[str]) -> dict[str, list[str]]:
         """Return the prefixes of the routes that match each address, most specific first.

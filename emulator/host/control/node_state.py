@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Final, TypedDict
+
+# The reasons for drops that healthy traffic has, too: flooded frames, and late segments.
+ROUTINE_DROPS: Final = frozenset(("not_for_us", "no_socket", "unknown_protocol"))
 
 
 class Device(TypedDict):
@@ -220,6 +223,20 @@ class Misconfigured(TypedDict):
     peers: list[str]
     is_local: bool
     needs_failed_session: bool
+
+
+class Conversation(TypedDict):
+    """The packets between a client and a server's port in one interval, in both directions."""
+
+    protocol: str
+    client: str
+    # The address that the client asked for, which differs from ``server`` after DNAT.
+    address: str
+    server: str
+    port: int
+    packets: int
+    bytes: int
+    drops: int
 
 
 class NodeState(TypedDict):

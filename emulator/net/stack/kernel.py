@@ -70,6 +70,8 @@ class Kernel:
         self.on_work: Callable[[], None] = _nothing
         # Receives a table's name and a message whenever it has no room for an entry.
         self.on_table_full: Callable[[str, str], None] = _ignore
+        # Each receives every drop, with the packet, frame or batch that it concerns.
+        self.drop_listeners: list[Callable[[Drop, object], None]] = []
         self._woken = False
         self.timers = Timers(self.wake)
         self.flows = FlowCache(self)

@@ -330,6 +330,8 @@ class NetNs(Lookups):
         if carrier is None:
             return drop
         counter.bytes += len(carrier.data)
+        for listener in self.kernel.drop_listeners:
+            listener(drop, carrier)
         if carrier.flow is not None:
             carrier.flow.cacheable = False
         if carrier.trace is not None:

@@ -6,9 +6,12 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 import podwire
 from podwire.emulator.cluster.map.core.snapshot import View
 from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
+from podwire.emulator.net.sim.world import EPOCH_S
 from tests.support.cluster.diagnosis import set_scene, sh
 
 if TYPE_CHECKING:
@@ -19,9 +22,13 @@ if TYPE_CHECKING:
 Frame = dict[str, Any]
 
 
+def now() -> float:
+    return EPOCH_S + asyncio.get_running_loop().time()
+
+
 def map_of(cluster: Cluster) -> LiveMap:
     machines = cluster._machines
-    return LiveMap(cluster._api.client, machines.status, machines.transport)
+    return LiveMap(cluster._api.client, machines.status, machines.transport, clock=now)
 
 
 @contextlib.asynccontextmanager
@@ -94,5 +101,70 @@ def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame():
             assert [t for t in asyncio.all_tasks() if t.get_name().startswith("map.")] == []
             assert (await live.snapshot()).evidence.nodes.keys() == {"node-0", "node-1"}
             await live.aclose()
+
+    podwire.run(main, time="virtual")
+
+
+def flow(frame: Frame, protocol: str) -> Frame:
+    ends = ("pod/default/client", "pod/default/w1", protocol)
+    [found] = [f for f in frame["flows"] if (f["client"], f["server"], f["protocol"]) == ends]
+    return found
+
+
+@pytest.mark.parametrize("network", ["flannel", "calico"])
+def test_flows_have_the_rates_and_drops_of_real_packets(network):
+    async def main():
+        async with podwire.Cluster(nodes=2, network=network, time="virtual") as cluster:
+            await set_scene(cluster)
+            address = (await cluster.get("pod/w1"))["status"]["podIP"]
+            async with watching(cluster) as frame:
+                # Both nodes see these, and all but the first take the flow cache.
+                await sh(cluster, "client", f"ping -q -c 50 -i 0.2 {address}")
+                assert 8.5 <= flow(frame, "icmp")["packets_per_s"] <= 10.5
+                await sh(cluster, "client", "curl -s web; sleep 1")
+                found = flow(frame, "tcp")
+                assert (found["service"], found["port"]) == ("service/default/web", 80)
+                assert [each for each in frame["flows"] if each["drops_per_s"]] == []
+                assert [each for each in frame["flows"] if "machine/" in each["server"]] == []
+
+                await sh(
+                    cluster, "node-1", "iptables -t raw -I PREROUTING -p tcp --dport 80 -j DROP"
+                )
+                await sh(cluster, "client", "! curl -s -m 2 web")
+                assert flow(frame, "tcp")["drops_per_s"] > 0
+                async with cluster.cut("node-0", "node-1"):
+                    await sh(cluster, "client", f"! ping -q -c 10 -i 0.2 -W 1 {address}")
+                    assert flow(frame, "icmp")["drops_per_s"] > 1
+                    command = frame["faults"][0]["action"]["command"]
+                    assert command.endswith(" node-0 node-1")
+
+    podwire.run(main, time="virtual")
+
+
+def test_silent_components_delay_nothing_and_their_timers_are_shown():
+    async def main():
+        async with podwire.Cluster(nodes=2, network="calico", time="virtual") as cluster:
+            await set_scene(cluster)
+            async with watching(cluster, "pod/default/w1") as frame:
+                assert frame["timers"] == []
+                async with cluster.poweroff("node-1"):
+                    await asyncio.sleep(0.9)
+                    assert "node-1 has no power" in frame["findings"][0]["cause"]
+                    assert "node-1: powered off" in texts(frame, "events")
+                    grace, hold = frame["timers"]
+                    assert hold["text"] == "node-1 silent; BGP hold timer on node-0"
+                    await asyncio.sleep(grace["expires_at"] - now() - 2)
+                    assert "node-1: NotReady" not in texts(frame, "events")
+                    await asyncio.sleep(12)
+                    assert "node-1: NotReady" in texts(frame, "events")
+                    assert [t for t in texts(frame, "timers") if "eviction of" in t and "w1" in t]
+                async with cluster.hang("controlplane"):
+                    await sh(cluster, "node-0", "ip link set eth0 down")
+                    await asyncio.sleep(0.9)
+                    assert "node-0: eth0 is down" in texts(frame, "events")
+                    assert "last known" in frame["stale"]
+                    assert frame["details"]["title"] == "Pod w1"
+                await asyncio.sleep(2)
+                assert frame["stale"] == ""
 
     podwire.run(main, time="virtual")

@@ -166,6 +166,9 @@ class Underlay(Device):
         arriving = self.impairments.carry(item, now)
         if isinstance(arriving, Drop):
             self.ns.count_drop(arriving, skb)
+            if skb is None:
+                for listener in kernel.drop_listeners:
+                    listener(arriving, item)
             return None
         for at, batch in arriving:
             if at > now:

@@ -1,0 +1,174 @@
+"""Counts a node's traffic by conversation while a map is open: ``NodeClient.traffic``."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from podwire.agents.kubelet.config import KUBELET_PORT
+from podwire.emulator.host.control.node_state import ROUTINE_DROPS
+from podwire.emulator.net.addr import format_ip
+from podwire.emulator.net.stack.devices.underlay import VXLAN_PREFIX, Egress
+from podwire.emulator.net.stack.netfilter.conntrack.connection import UNTRACKED, tuple_of
+from podwire.emulator.net.stack.netfilter.conntrack.table import Event
+from podwire.emulator.net.stack.packet import ICMP, IPIP, TCP, UDP, Packet
+from podwire.emulator.net.stack.skb import Skb
+from podwire.emulator.net.wire import icmpv4, ipv4, udp
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator
+
+    from podwire.agents.node.config import NodeConfig
+    from podwire.emulator.host.control.node_state import Conversation
+    from podwire.emulator.net.stack.kernel import Kernel
+    from podwire.emulator.net.stack.netfilter.conntrack.connection import Connection
+    from podwire.emulator.net.stack.packet import Drop
+
+# Further conversations of one interval are not reported.
+MAX_CONVERSATIONS: Final = 256
+# Of a larger conntrack table, the oldest and the newest entries are read.
+MAX_CONNECTIONS: Final = 8192
+MIN_INTERVAL_S: Final = 0.1
+_PROTOCOLS: Final = {TCP: "tcp", UDP: "udp", ICMP: "icmp"}
+
+# The protocol, the client, the address that it asked for, the server and its port.
+_Key = tuple[int, int, int, int, int]
+
+
+async def reports(
+    kernel: Kernel, config: NodeConfig, interval_s: float
+) -> AsyncGenerator[list[Conversation], None]:
+    """Yield the traffic of each interval that has any; the hooks exist only meanwhile."""
+    meter = _Meter(kernel, config)
+    listeners = kernel.root.netfilter.conntrack.listeners
+    listeners.append(meter.on_connection)
+    kernel.drop_listeners.append(meter.on_drop)
+    try:
+        while True:
+            await asyncio.sleep(max(interval_s, MIN_INTERVAL_S))
+            if found := meter.take():
+                yield found
+    finally:
+        listeners.remove(meter.on_connection)
+        kernel.drop_listeners.remove(meter.on_drop)
+
+
+class _Meter:
+    def __init__(self, kernel: Kernel, config: NodeConfig) -> None:
+        self._root = kernel.root
+        self._counts: dict[_Key, list[int]] = {}
+        # The counters of each connection when it was last read; 0 if it is newer than that.
+        self._seen = {each.ident: _totals(each) for each in self._connections()}
+        self._vxlan_ports = self._read_vxlan_ports()
+        self._daemons = {(each.protocol, each.port) for each in config.pod_network.traffic()}
+        self._daemons |= {("tcp", KUBELET_PORT), *(("tcp", each.port) for each in config.relays)}
+
+    def _read_vxlan_ports(self) -> set[int]:
+        return {each.port for each in self._root.links() if each.kind == "vxlan"}
+
+    def _connections(self) -> list[Connection]:
+        found = list(self._root.netfilter.conntrack)
+        del found[MAX_CONNECTIONS // 2 : -MAX_CONNECTIONS // 2]
+        return found
+
+    def on_connection(self, event: Event, connection: Connection) -> None:
+        """Count the connections that begin and end between two readings, too."""
+        if event is Event.NEW and len(self._seen) < 2 * MAX_CONNECTIONS:
+            self._seen[connection.ident] = (0, 0)
+        elif event is Event.DESTROY:
+            self._read(connection)
+            self._seen.pop(connection.ident, None)
+
+    def _read(self, connection: Connection) -> None:
+        packets, octets = totals = _totals(connection)
+        before = self._seen.get(connection.ident, totals)
+        if packets != before[0]:
+            self._add(_key_of(connection), packets - before[0], octets - before[1], 0)
+
+    def on_drop(self, drop: Drop, carrier: object) -> None:
+        """Count a dropped packet for its conversation, also from inside a tunnel."""
+        if drop.reason in ROUTINE_DROPS:
+            return
+        packet, count = _packet_of(carrier)
+        if packet is not None and packet.proto == IPIP:
+            packet = _parsed(packet.data[packet.header_len :])
+        elif packet is not None and packet.proto == UDP and packet.dport in self._vxlan_ports:
+            packet = _parsed(packet.data[packet.header_len + udp.HEADER_LEN + VXLAN_PREFIX :])
+        if packet is None:
+            return
+        if packet.ct is not None and packet.ct is not UNTRACKED:
+            self._add(_key_of(packet.ct), 0, 0, count)
+        elif (found := tuple_of(packet)) is not None:
+            if _is_reply(found.proto, found.sport, found.dport):
+                found = found.inverse()
+            port = 0 if found.proto == ICMP else found.dport
+            self._add((found.proto, found.src, found.dst, found.dst, port), 0, 0, count)
+
+    def _add(self, key: _Key, packets: int, octets: int, drops: int) -> None:
+        protocol, port = _PROTOCOLS.get(key[0]), key[4]
+        is_tunnel = key[0] == UDP and port in self._vxlan_ports
+        if protocol is None or is_tunnel:
+            return
+        # The daemons' own connections between machines are of interest only if they fail.
+        if not drops and key[2] == key[3] and (protocol, port) in self._daemons:
+            return
+        if key in self._counts or len(self._counts) < MAX_CONVERSATIONS:
+            counts = self._counts.setdefault(key, [0, 0, 0])
+            counts[:] = counts[0] + packets, counts[1] + octets, counts[2] + drops
+
+    def take(self) -> list[Conversation]:
+        """Return what was counted since the last call."""
+        self._vxlan_ports = self._read_vxlan_ports()
+        connections = self._connections()
+        for each in connections:
+            self._read(each)
+        self._seen = {each.ident: _totals(each) for each in connections}
+        counts, self._counts = self._counts, {}
+        return [
+            {
+                "protocol": _PROTOCOLS[protocol],
+                "client": format_ip(client),
+                "address": format_ip(address),
+                "server": format_ip(server),
+                "port": port,
+                "packets": packets,
+                "bytes": octets,
+                "drops": drops,
+            }
+            for (protocol, client, address, server, port), (
+                packets,
+                octets,
+                drops,
+            ) in counts.items()
+        ]
+
+
+def _totals(connection: Connection) -> tuple[int, int]:
+    return sum(connection.packets), sum(connection.octets)
+
+
+def _key_of(connection: Connection) -> _Key:
+    original, reply = connection.original, connection.reply
+    port = 0 if connection.proto == ICMP else reply.sport
+    return connection.proto, original.src, original.dst, reply.src, port
+
+
+def _is_reply(protocol: int, sport: int, dport: int) -> bool:
+    """Guess the direction of an untracked packet: clients' ephemeral ports are the higher ones."""
+    return dport >> 8 in icmpv4.REPLY_QUERY if protocol == ICMP else sport < dport
+
+
+def _packet_of(carrier: object) -> tuple[Packet | None, int]:
+    """Return the IP packet in what was dropped, and the number of packets like it."""
+    if isinstance(carrier, Egress):
+        _, kind, payload, size = carrier[:4]
+        count = -(-len(payload) // size) if size else 1
+        return _parsed(payload[VXLAN_PREFIX:] if kind == "vxlan" else payload), count
+    if isinstance(carrier, Skb):
+        return _parsed(carrier.data), 1
+    return (carrier if isinstance(carrier, Packet) else None), 1
+
+
+def _parsed(data: bytes) -> Packet | None:
+    is_whole = ipv4.has_header(data) and len(data) >= ipv4.header_length(data) + udp.HEADER_LEN
+    return Packet(data) if is_whole else None
