@@ -154,7 +154,8 @@ class Poller:
             stale = f"The list of machines is the last known one: {self._status_error}"
         elif evidence.api_error:
             stale = f"Pods and Services are the last known ones: {evidence.api_error}"
-        return Observation(snapshot, self._events.newest_first(), running, interval_s, stale)
+        events = self._events.newest_first()
+        return Observation(status["name"], snapshot, events, running, interval_s, stale)
 
 
 async def _all_set(events: Iterable[asyncio.Event], timeout_s: float) -> None:

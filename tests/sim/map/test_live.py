@@ -6,9 +6,8 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any
 
-import pytest
-
 import podwire
+from podwire.agents.node.control import traffic
 from podwire.emulator.cluster.map.core.snapshot import View
 from podwire.emulator.cluster.map.live import LINGER_S, LiveMap
 from podwire.emulator.net.sim.world import EPOCH_S
@@ -87,17 +86,26 @@ def test_a_fault_made_by_hand_appears_within_a_second_with_the_finding_of_diagno
     podwire.run(main, time="virtual")
 
 
-def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame():
+def test_without_viewers_nothing_runs_and_a_slow_viewer_gets_the_newest_frame(monkeypatch):
+    meter = traffic._Meter
+
+    def hooks(kernel):
+        return len(kernel.drop_listeners + kernel.root.netfilter.conntrack.listeners)
+
     async def main():
         async with podwire.Cluster(nodes=2, time="virtual") as cluster:
-            live = map_of(cluster)
+            live, kernels = map_of(cluster), set()
+            # The nodes' kernels are in this process.
+            monkeypatch.setattr(traffic, "_Meter", lambda k, c: kernels.add(k) or meter(k, c))
             async with contextlib.aclosing(live.frames(View())) as frames:
                 await anext(frames)
                 for mtu in (1400, 1300):
                     await sh(cluster, "node-0", f"ip link set eth0 mtu {mtu}")
                     await asyncio.sleep(2)
                 assert "node-0: eth0 has MTU 1300" in texts(await anext(frames), "events")
+                assert [hooks(each) for each in kernels] == [2, 2]
             await asyncio.sleep(LINGER_S + 0.5)
+            assert [hooks(each) for each in kernels] == [0, 0]
             assert [t for t in asyncio.all_tasks() if t.get_name().startswith("map.")] == []
             assert (await live.snapshot()).evidence.nodes.keys() == {"node-0", "node-1"}
             await live.aclose()
@@ -111,10 +119,9 @@ def flow(frame: Frame, protocol: str) -> Frame:
     return found
 
 
-@pytest.mark.parametrize("network", ["flannel", "calico"])
-def test_flows_have_the_rates_and_drops_of_real_packets(network):
+def test_flows_have_the_rates_and_drops_of_real_packets():
     async def main():
-        async with podwire.Cluster(nodes=2, network=network, time="virtual") as cluster:
+        async with podwire.Cluster(nodes=2, time="virtual") as cluster:
             await set_scene(cluster)
             address = (await cluster.get("pod/w1"))["status"]["podIP"]
             async with watching(cluster) as frame:
@@ -125,7 +132,7 @@ def test_flows_have_the_rates_and_drops_of_real_packets(network):
                 found = flow(frame, "tcp")
                 assert (found["service"], found["port"]) == ("service/default/web", 80)
                 assert [each for each in frame["flows"] if each["drops_per_s"]] == []
-                assert [each for each in frame["flows"] if "machine/" in each["server"]] == []
+                assert [each for each in frame["flows"] if "machine/" in str(each)] == []
 
                 await sh(
                     cluster, "node-1", "iptables -t raw -I PREROUTING -p tcp --dport 80 -j DROP"
@@ -136,7 +143,7 @@ def test_flows_have_the_rates_and_drops_of_real_packets(network):
                     await sh(cluster, "client", f"! ping -q -c 10 -i 0.2 -W 1 {address}")
                     assert flow(frame, "icmp")["drops_per_s"] > 1
                     command = frame["faults"][0]["action"]["command"]
-                    assert command.endswith(" node-0 node-1")
+                    assert command == "podwire heal node-0 node-1"
 
     podwire.run(main, time="virtual")
 

@@ -16,13 +16,22 @@ Json = dict[str, Any]
 # A machine offers a partition from each of this many peers.
 MAX_PEERS: Final = 3
 MAX_FAULTS: Final = 50
+_DEFAULT_CLUSTER: Final = "podwire"
 _STOPS: Final = {"crash": "Crash", "poweroff": "Power off", "hang": "Hang"}
 
 
 def action(label: str, verb: str, *targets: str) -> Json:
     """Return an action; its targets are the arguments of the subcommand."""
-    command = shlex.join(("podwire", verb, *targets))
-    return {"label": label, "command": command, "request": {"verb": verb, "targets": [*targets]}}
+    return {"label": label, "request": {"verb": verb, "targets": [*targets]}}
+
+
+def add_commands(frame: Json, cluster: str) -> None:
+    """Give each action of a frame the command that does the same to this cluster."""
+    offered = frame["details"]["actions"] if frame["details"] else ()
+    name = () if cluster == _DEFAULT_CLUSTER else ("--name", cluster)
+    for each in (*offered, *(fault["action"] for fault in frame["faults"])):
+        request = each["request"]
+        each["command"] = shlex.join(("podwire", request["verb"], *name, *request["targets"]))
 
 
 def machine_actions(name: str, topology: Topology) -> list[Json]:

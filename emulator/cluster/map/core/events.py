@@ -183,7 +183,7 @@ def _pods(before: Evidence, after: Evidence) -> Iterator[_Change]:
         is_ready, was_ready = (
             condition(each.get(here, {}), "Ready").get("status") == "True" for each in (new, old)
         )
-        who = f"pod {label(pod)}"
+        who = label(pod)
         if here not in new:
             yield _Change("pods", who, "deleted", here)
         elif is_ready and not was_ready:

@@ -35,6 +35,7 @@ _TUNNELS: Final = {"vxlan": "VXLAN", "ipip": "IP in IP", "direct": "direct route
 class Observation:
     """The result of one poll; ``stale`` says which part of it is out of date, if any."""
 
+    cluster: str
     snapshot: Snapshot
     events: tuple[Event, ...] = ()
     timers: tuple[Timer, ...] = ()
@@ -52,7 +53,7 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
     )
     evidence = snapshot.evidence
     nodes = len(evidence.topology.of_kind("node"))
-    return {
+    frame = {
         "network": evidence.network,
         "heading": _heading(evidence),
         "summary": f"{_counted(nodes, 'node')}, {_counted(len(snapshot.findings), 'finding')}",
@@ -84,6 +85,8 @@ def frame_of(seen: Observation, view: View, overlay: Overlay | None = None) -> J
         "interval_s": seen.interval_s,
         "stale": seen.stale,
     }
+    actions.add_commands(frame, seen.cluster)
+    return frame
 
 
 def _counted(count: int, noun: str) -> str:

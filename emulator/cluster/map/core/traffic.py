@@ -104,7 +104,11 @@ class Traffic:
         for machine, conversations in reports.items():
             for each in conversations:
                 ident = names.ident(each)
-                if each["packets"] and names.is_counted_on(machine, each):
+                if (
+                    each["packets"]
+                    and names.is_counted_on(machine, each)
+                    and not names.is_probe(each)
+                ):
                     found = counts.setdefault(ident, [0, 0, 0])
                     found[:2] = found[0] + each["packets"], found[1] + each["bytes"]
                 if each["drops"]:
@@ -173,6 +177,20 @@ class _Names:
             service = self._node_ports.get((each["server"], each["port"]), "")
         ends = self._key(each["client"]), self._key(each["server"])
         return *ends, service, each["protocol"], each["port"]
+
+    def is_probe(self, each: Conversation) -> bool:
+        """Whether it is a kubelet's check of a pod, which would clutter an idle cluster."""
+        pod = self._evidence.pods_by_address.get(each["address"])
+        if pod is None or self._key(each["client"]) != key("machine", self._home(each["address"])):
+            return False
+        named = {port.get("name"): port["containerPort"] for port in objects.container_ports(pod)}
+        ports = (
+            (container.get(probe) or {}).get(how, {}).get("port")
+            for container in pod["spec"]["containers"]
+            for probe in ("readinessProbe", "livenessProbe", "startupProbe")
+            for how in ("httpGet", "tcpSocket", "grpc")
+        )
+        return any(named.get(port, port) == each["port"] for port in ports if port)
 
     def is_counted_on(self, machine: str, each: Conversation) -> bool:
         """Whether this is the one of the machines on a conversation's path that counts it.
