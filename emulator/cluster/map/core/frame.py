@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.cluster.diagnosis.core.services import objects
 from podwire.emulator.cluster.map.core import actions
 from podwire.emulator.cluster.map.core.details import details
-from podwire.emulator.cluster.map.core.element import Element
 from podwire.emulator.cluster.map.core.keys import finding_key, object_key
 from podwire.emulator.cluster.map.core.scene import draw, layout, legend
 from podwire.emulator.cluster.map.core.snapshot import key
@@ -18,6 +17,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.cluster.diagnosis.core.evidence import Evidence, Object
     from podwire.emulator.cluster.map.core.actions import Json
+    from podwire.emulator.cluster.map.core.element import Element
     from podwire.emulator.cluster.map.core.events import Event
     from podwire.emulator.cluster.map.core.snapshot import Snapshot, View
     from podwire.emulator.cluster.map.core.timers import Timer

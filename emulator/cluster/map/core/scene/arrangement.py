@@ -69,9 +69,8 @@ class Layout:
     areas: dict[str, str] = field(default_factory=dict)
     # The keys of the machines below the segment.
     servers: list[str] = field(default_factory=list)
-    # The pods that are named above the machines, and the reason.
+    # The pods that are named above the machines, and the number of those left out.
     strip: list[Pod] = field(default_factory=list)
-    strip_caption: str = ""
     strip_rest: int = 0
     # For each machine, its "bridge", "tunnel", "nic" and "daemon" with their names and boxes.
     parts: dict[str, dict[str, tuple[str, Box]]] = field(default_factory=dict)
@@ -114,7 +113,7 @@ class Layout:
         return box.x + box.w * {"daemon": 0.19, "tunnel": 0.53, "nic": 0.84}[role], box.bottom
 
     def wire(self, source: str, target: str, *, tunnel: bool = False) -> list[Point]:
-        """Return the corners of the cables or the tunnel between two machines; none for an unknown one."""
+        """Return the corners of the cables or the tunnel between two known machines."""
         one, other = self.card(source), self.card(target)
         if not one or not other:
             return []
@@ -157,7 +156,7 @@ def layout(snapshot: Snapshot, view: View) -> Layout:
     for machine in machines if found.is_detailed else ():
         _place_parts(found, machine, evidence)
     _place_pods(found, wanted)
-    _place_strip(found, view)
+    _place_strip(found, view, {each for flow in snapshot.flows for each in flow[:2]})
     _place_services(found, wanted)
     return found
 
@@ -176,7 +175,7 @@ def _notable(snapshot: Snapshot, view: View, inventory: Inventory) -> list[str]:
 def _place_rows(found: Layout, rows: Sequence[grouping.Row]) -> None:
     is_single = len(rows) == 1
     heading = 18 if found.areas else 0
-    top = 116.0 if is_single else 102.0
+    top = 138.0 if is_single else 128.0
     # Below each row; the last lanes have the labels.
     band, last_band, footer = 30, (134 if is_single else 72), (86 if is_single else 74)
     fixed = top + band * (len(rows) - 1) + last_band + footer + heading * len(rows)
@@ -244,40 +243,44 @@ def _place_pods(found: Layout, wanted: frozenset[str]) -> None:
             found.inside.add(pod.key)
 
 
-def _place_strip(found: Layout, view: View) -> None:
+def _place_strip(found: Layout, view: View, talking: set[str]) -> None:
     """Name the pods that matter now and have no room on a card."""
     inventory, selected = found.inventory, view.selected
     hidden = [each for each in inventory.pods.values() if each.key not in found.inside]
+
+    def most_notable(pods: list[Pod], wanted: frozenset[str]) -> list[Pod]:
+        ranked = sorted(
+            pods, key=lambda e: (e.state.tone in ("good", "idle"), e.key not in talking)
+        )
+        return sorted(_first(ranked, MAX_STRIP_PODS, wanted), key=pods.index)
+
+    pods = [each for each in hidden if not found.inside or not each.machine]
     machine = selected.removeprefix("machine/")
-    if selected in inventory.pods:
-        machine = inventory.pods[selected].machine
+    # The strip does not change under the pointer when one of its pods is selected.
+    if (pod := inventory.pods.get(selected)) and pod not in most_notable(pods, view.pinned):
+        machine = pod.machine
     if machine and machine in inventory.pods_on:
         pods = [each for each in hidden if each.machine == machine]
-        found.strip_caption = f"On {machine}"
     elif selected in inventory.services:
         pods = [each for each in hidden if each.key in inventory.services[selected].endpoints]
-        found.strip_caption = "Endpoints"
-    else:
-        pods = [each for each in hidden if not found.is_detailed or not each.machine]
-        pods.sort(key=lambda each: bool(each.machine))
-        found.strip_caption = "Unscheduled" if found.is_detailed else "Pods"
-    if pinned := [each for each in hidden if each.key in view.pinned and each not in pods]:
-        pods, found.strip_caption = pinned + pods, "Pods"
-    found.strip = _first(pods, MAX_STRIP_PODS, view.pinned | {selected})
-    x = LEFT + 92.0
-    for pod in found.strip:
-        width = min(120, width_of(pod.name) + 36)
-        found.boxes[pod.key] = Box(x, 62, width, 24)
-        x += width + 6
-    named = {each.key for each in found.strip}
-    if rest := [each for each in pods if each.key not in named]:
-        found.boxes[MORE_PODS] = Box(x, 62, 90, 24)
-    found.strip_rest = len(rest)
+    pods = [each for each in hidden if each.key in view.pinned and each not in pods] + pods
+    found.strip = most_notable(pods, view.pinned | {selected})
+    found.strip_rest = len(pods) - len(found.strip)
+    most = min(220, (RIGHT - LEFT - 90 * bool(found.strip_rest)) / max(1, len(found.strip)) - 8)
+    widths = {each.key: min(most, width_of(each.name + each.machine) + 56) for each in found.strip}
+    if found.strip_rest:
+        widths[MORE_PODS] = 86
+    edges = spread([*widths.values()], LEFT, RIGHT, 28)
+    for (name, width), x in zip(widths.items(), edges, strict=True):
+        found.boxes[name] = Box(x, 94, width, 24)
 
 
 def _place_services(found: Layout, wanted: frozenset[str]) -> None:
     services = [*found.inventory.services.values()]
     shown = _first(services, MAX_SERVICES, wanted)
+    if len(shown) > 2 and shown[-2].is_system and not shown[0].is_system:
+        # The user's Services stand in the middle, between the system's.
+        shown.insert(0, shown.pop(-2))
     most = min(200, (RIGHT - LEFT) / max(1, min(len(services), MAX_SERVICES)) - 6)
     widths = {
         each.key: min(most, max(width_of(each.name, 14, bold=True), width_of(each.address)) + 40)

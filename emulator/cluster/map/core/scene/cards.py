@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import math
 from collections import Counter
 from typing import TYPE_CHECKING
@@ -39,11 +40,6 @@ def cards(evidence: Evidence, layout: Layout, opened: str) -> Iterator[Element]:
     if box := layout.boxes.get(arrangement.MORE_SERVICES):
         number = sum(each not in layout.boxes for each in inventory.services)
         yield text(f"+{number} Services", box.cx, box.cy, "middle faint")
-    if layout.strip:
-        yield text(layout.strip_caption, arrangement.LEFT, 74, "faint halo", 88)
-        yield from (_pod(each, layout.boxes[each.key]) for each in layout.strip)
-    if box := layout.boxes.get(arrangement.MORE_PODS):
-        yield text(f"+{layout.strip_rest} more", box.x + 4, box.cy, "faint halo")
     for name in [name for each in layout.lanes for name in each.row.keys] + layout.servers:
         if name in layout.groups:
             yield _group(name, layout, is_open=name == opened)
@@ -52,12 +48,20 @@ def cards(evidence: Evidence, layout: Layout, opened: str) -> Iterator[Element]:
         yield _machine(machine, evidence, layout)
         for pod in inventory.pods_on.get(machine.name, ()):
             if pod.key in layout.inside:
-                yield _pod(pod, layout.boxes[pod.key])
+                yield _pod(pod, layout.boxes[pod.key], pod.address)
     for each in layout.lanes:
         if each.row.caption:
             yield text(
                 each.row.caption, layout.width / 2, (each.top + each.bottom) / 2, "middle faint"
             )
+
+
+def strip(layout: Layout) -> Iterator[Element]:
+    """Yield the pods that are named above the machines."""
+    for pod in layout.strip:
+        yield _pod(pod, layout.boxes[pod.key], pod.machine or "no node")
+    if box := layout.boxes.get(arrangement.MORE_PODS):
+        yield text(f"+{counted(layout.strip_rest, 'pod')}", box.x + 4, box.cy, "faint halo")
 
 
 def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
@@ -66,7 +70,7 @@ def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
     pods = layout.inventory.pods_on.get(machine.name, [])
     node = evidence.nodes.get(machine.name)
     address = format_ip(machine.ip) if machine.interfaces else f"on {machine.runs_on}"
-    subnets = ", ".join(node["subnets"]) if node else ""
+    subnets = ", ".join(map(_as_prefix, node["subnets"])) if node else ""
     if name in layout.servers:
         content = _server(machine.name, address, state, box)
     elif box.w >= 130 and box.h >= 76:
@@ -88,6 +92,16 @@ def _machine(machine: Machine, evidence: Evidence, layout: Layout) -> Element:
     )
 
 
+def _as_prefix(subnet: str) -> str:
+    """Write a range ``first-last`` as a prefix if it is one, which is shorter."""
+    try:
+        first, last = map(ipaddress.IPv4Address, subnet.split("-"))
+        (prefix,) = ipaddress.summarize_address_range(first, last)
+    except ValueError:
+        return subnet
+    return str(prefix)
+
+
 def _server(name: str, address: str, state: State, box: Box) -> list[Element]:
     is_fine = state.tone == "good"
     return [
@@ -99,19 +113,21 @@ def _server(name: str, address: str, state: State, box: Box) -> list[Element]:
 
 
 def _header(name: str, address: str, subnets: str, state: State, box: Box) -> Iterator[Element]:
-    is_wide = box.w >= 190
-    word_y = box.y + (20 if is_wide else 40)
-    word = width_of(state.word) + 30
-    yield text(name, box.x + 12, box.y + 20, "large strong", box.w - 20 - word * is_wide)
-    yield glyph(state.tone, box.right - word + 8, word_y)
-    yield text(state.word, box.right - 12, word_y, f"end {state.tone}")
-    room = box.w - 24 - (0 if is_wide else word - 10)
+    size, style = (16, "large strong") if box.w >= 190 else (14, "medium strong")
+    word = width_of(state.word) + 24
+    # A long name moves the state to the second line.
+    is_beside = box.w >= 190 or width_of(name, size, bold=True) + word + 14 <= box.w
+    word_y = box.y + (20 if is_beside else 40)
+    yield text(name, box.x + 12, box.y + 20, style, box.w - 14 - (word if is_beside else 8))
+    yield glyph(state.tone, box.right - word + 5, word_y)
+    yield text(state.word, box.right - 10, word_y, f"end {state.tone}")
+    room = box.w - 22 - (0 if is_beside else word - 8)
     if width_of(address) <= room:
         yield text(address, box.x + 12, box.y + 40, "faint")
-    room -= width_of(address) + 8
-    if is_wide and subnets:
+    room -= width_of(address) + 6
+    if subnets and room >= 80:
         label = f"pods {subnets}" if width_of(f"pods {subnets}") <= room else subnets
-        yield text(label, box.right - 12, box.y + 40, "end faint", room)
+        yield text(label, box.right - 10, box.y + 40, "end faint", room)
 
 
 def _pod_summary(pods: list[Pod], layout: Layout, box: Box) -> Iterator[Element]:
@@ -162,10 +178,10 @@ def _devices(card: str, pods: list[Pod], layout: Layout) -> Iterator[Element]:
         yield element("g", element("title", label), shape, caption, class_=f"device {style}")
 
 
-def _pod(pod: Pod, box: Box) -> Element:
+def _pod(pod: Pod, box: Box, place: str) -> Element:
     is_ready = pod.state.tone == "good"
-    note = pod.address if is_ready else pod.state.word
-    if box.w < (200 if is_ready else 160):
+    note = place if is_ready else pod.state.word
+    if width_of(note) + min(70, width_of(pod.name)) + 36 > box.w:
         note = ""
     room = box.w - 30 - (width_of(note) + 6 if note else 0)
     facts = (pod.key.replace("/", " ", 1), pod.state.word, pod.address, pod.machine)
@@ -207,7 +223,9 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
             members[0], box.x + 8, box.y + 15, "medium strong" if is_large else "strong", box.w - 10
         ),
         glyph(worst.tone, box.x + 12, box.bottom - 13),
-        text(summary, box.x + 21, box.bottom - 13, worst.tone, box.w - 22),
+        text(
+            summary if is_large else worst.word, box.x + 21, box.bottom - 13, worst.tone, box.w - 22
+        ),
     ]
     if is_large:
         content.append(text(f"to {members[-1]}", box.x + 8, box.y + 32, "faint", box.w - 12))
@@ -217,6 +235,9 @@ def _group(name: str, layout: Layout, *, is_open: bool) -> Element:
             for index, state in enumerate(states):
                 x, y = box.x + 13 + index % 10 * 14, box.y + 48 + index // 10 * 12
                 content.append(glyph(state.tone, x, y))
+    else:
+        share = f"{states.count(worst)} of {len(members)}"
+        content.append(text(share, box.x + 8, box.cy + 1, "faint", box.w - 10))
     counts = ", ".join(f"{n} {word}" for word, n in Counter(each.word for each in states).items())
     return selectable(
         name,

@@ -43,7 +43,7 @@ def control(evidence: Evidence, layout: Layout) -> tuple[list[Element], list[Ele
     if protocol in _NOUNS and layout.is_detailed:
         lines += _pairs([each for each in sessions if each[1]["protocol"] == protocol], layout)
         marked = [each for each in sessions if each[1]["protocol"] != protocol]
-        x, y = (x - 80, y + 10) if protocol == "BGP" else (LEFT + 130, lanes.wire - 24)
+        x, y = (x - 80, y + 10) if protocol == "BGP" else (LEFT + 72, lanes.tunnel - 6)
     elif protocol == "gossip" and layout.is_detailed:
         lines += _ring(cards, layout)
         y += 16

@@ -44,6 +44,11 @@ class Box(NamedTuple):
     def bottom(self) -> float:
         return self.y + self.h
 
+    def overlaps(self, other: Box) -> bool:
+        """Return whether two boxes share an area."""
+        across = self.x < other.right and other.x < self.right
+        return across and self.y < other.bottom and other.y < self.bottom
+
 
 def width_of(text: str, size: float = 12, *, bold: bool = False) -> float:
     """Estimate the width of a text."""

@@ -52,10 +52,10 @@ def plan(machines: Sequence[Machine], opened: str, notable: Sequence[str]) -> Pl
     apart = [each for each in dict.fromkeys(notable) if each in known][:MAX_BROKEN_OUT]
     keys = [key("machine", each) for each in sorted(apart, key=names.index)]
     if not members:
-        rows = _rows([*groups], math.ceil(len(groups) / 2), 1.7)
+        rows = _rows([*groups], math.ceil(len(groups) / 2), 2.0)
         caption = "" if keys else "Machines that are faulty or selected appear here"
         return Plan([*rows, Row(keys, MAX_BROKEN_OUT, caption=caption)], groups)
-    rows = [Row([*groups], MAX_COLUMNS, 1.2)]
+    rows = [Row([*groups], MAX_COLUMNS, 1.35)]
     rows += _rows([key("machine", each) for each in members], MAX_COLUMNS)
     return Plan(rows + _rows(keys, MAX_COLUMNS), groups)
 

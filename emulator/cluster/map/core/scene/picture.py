@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene import traffic, tunnels, wire
 from podwire.emulator.cluster.map.core.scene.arrangement import layout
-from podwire.emulator.cluster.map.core.scene.cards import cards
+from podwire.emulator.cluster.map.core.scene.cards import cards, strip
 from podwire.emulator.cluster.map.core.scene.control import control
 from podwire.emulator.cluster.map.core.scene.marks import marks
 from podwire.emulator.cluster.map.core.snapshot import key
@@ -44,6 +44,7 @@ def draw(
         group("", cards(evidence, places, view.opened)),
         group("", traffic.endpoints(places, selected)),
         group("traffic", traffic.flows(snapshot.flows, places, selected)),
+        group("", strip(places)),
         group("tunnels", tunnels.detours(evidence, places)),
         group("control", session_labels),
         group("wire", (*wire.loads(snapshot, places), *wire.faults(places))),
@@ -74,6 +75,9 @@ def _neighbors(snapshot: Snapshot, places: Layout, selected: str) -> set[str]:
             near.update(service.endpoints)
         elif not own.isdisjoint(service.endpoints):
             near.add(service.key)
+    for fault in inventory.link_faults:
+        for side, other in ((fault.near, fault.far), (fault.far, fault.near)):
+            near.update(key("machine", each) for each in other if name in side and len(other) == 1)
     for flow in snapshot.flows:
         if not own.isdisjoint(flow[:3]):
             near.update((flow.client, flow.server, flow.service))
@@ -88,7 +92,7 @@ def _highlight(drawn: Element, selected: str, near: set[str]) -> Element:
     style = drawn.attributes["class"]
     if name == selected:
         style += " selected"
-    elif near and name not in near and not name.startswith(("segment/", "link/")):
+    elif near and name not in near and {"segment", "link", "bad"}.isdisjoint(style.split()):
         style += " dim"
     pressed = str(name == selected).lower()
     return drawn._replace(attributes={**drawn.attributes, "class": style, "aria-pressed": pressed})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.cluster.map.core.element import Element, element
 from podwire.emulator.cluster.map.core.scene.geometry import Box, rounded, width_of
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 MAX_ARROWS: Final = 14
 # With more endpoints than this, only those of the selection are connected.
 MAX_ENDPOINT_LINES: Final = 16
+# Only Services are above this height.
+_SERVICES_END: Final = 60
 
 
 def byte_rate(bytes_per_s: float) -> str:
@@ -32,50 +34,55 @@ def byte_rate(bytes_per_s: float) -> str:
     return f"{bytes_per_s:.3g} GB/s"
 
 
-def _end(name: str, layout: Layout) -> str:
-    """Return the key at which lines to something end; a pod in the strip is on its machine."""
-    pod = layout.inventory.pods.get(name)
-    if pod is not None and name not in layout.inside:
-        return layout.card(pod.machine)
-    return layout.shown(name)
-
-
-def _climb(name: str, layout: Layout, *, is_source: bool) -> list[Point]:
+def _climb(name: str, other: Box, layout: Layout, *, is_source: bool) -> list[Point]:
     """Return the corners from a box up between the cards; lines leave right and arrive left."""
     box, top = layout.boxes[name], layout.lanes[0].top
-    if box.bottom < top:
-        return [(box.cx + (-16 if is_source else 16), box.bottom)]
+    if box.bottom < _SERVICES_END:
+        # Lines to different sides of a Service do not cross.
+        return [
+            (
+                box.cx + max(-0.3, min(0.3, (other.cx - box.cx) / 700)) * box.w + 8 * is_source,
+                box.bottom,
+            )
+        ]
     card = layout.boxes[layout.homes[name]] if name in layout.inside else box
+    if card is box and box.y <= top:
+        return [(box.cx + (14 if is_source else -14), box.y)]
     row = [layout.boxes[each] for each in layout.lanes[0].row.keys]
     offset = min(16, (row[1].x - row[0].right) * 0.35) if row[1:] else 16
     if name in layout.servers:
-        x = min(
-            (each.right + offset for each in row), key=lambda x: abs(x - box.cx), default=box.cx
-        )
-        return [(box.cx + 30, box.y), (box.cx + 30, box.y - 12), (x, box.y - 12), (x, top)]
-    if card is box and box.y == top:
-        return [(box.cx + (16 if is_source else -16), top)]
+        gaps = (each.right + offset for each in row)
+        x, y = min(gaps, key=lambda x: abs(x - box.cx), default=box.cx), box.y - 14
+        return [(box.cx + 30, box.y), (box.cx + 30, y), (x, y), (x, top)]
     if card is box and not is_source:
-        return [
-            (box.x + 18, box.y),
-            (box.x + 18, box.y - 12),
-            (box.x - offset, box.y - 12),
-            (box.x - offset, top),
-        ]
+        x, y = box.x - offset, box.y - 14
+        return [(box.x + 18, box.y), (box.x + 18, y), (x, y), (x, top)]
     x, edge = (card.right + offset, box.right) if is_source else (card.x - offset, box.x)
     return [(edge, box.cy), (x, box.cy), (x, top)]
 
 
-def _route(source: str, target: str, layout: Layout) -> tuple[str, Point, Point, Point]:
-    """Return the data of a line between two keys, its middle and its last two corners."""
-    up = _climb(source, layout, is_source=True)
-    down = _climb(target, layout, is_source=False)[::-1]
+class _Route(NamedTuple):
+    data: str
+    # Places for a label, the best first.
+    spots: list[Point]
+    arrowhead: str
+
+
+def _route(source: str, target: str, layout: Layout) -> _Route:
+    up = _climb(source, layout.boxes[target], layout, is_source=True)
+    down = _climb(target, layout.boxes[source], layout, is_source=False)[::-1]
     (x1, y1), (x2, y2) = up[-1], down[0]
-    bend = (y1 + y2) / 2 if y1 != y2 else y1 - 40
+    bend = (y1 + y2) / 2 if min(y1, y2) < _SERVICES_END else min(y1, y2) - 30
     data = rounded(up) + f"C{x1:.1f} {bend:.1f} {x2:.1f} {bend:.1f} {x2:.1f} {y2:.1f}"
-    data += "L" + rounded(down)[1:]
-    before = down[-2] if down[1:] else (x2, bend)
-    return data, ((x1 + x2) / 2, (y1 + y2 + 6 * bend) / 8), before, down[-1]
+    spots = [
+        (
+            x1 + (x2 - x1) * t * t * (3 - 2 * t),
+            y1 * (1 - t) ** 3 + 3 * t * (1 - t) * bend + y2 * t**3,
+        )
+        for t in (0.5, 0.62, 0.38, 0.75, 0.25)
+    ]
+    head = _arrowhead(down[-2] if down[1:] else (x2, bend), down[-1])
+    return _Route(f"{data}L{rounded(down)[1:]}", spots, head)
 
 
 def endpoints(layout: Layout, selected: str) -> Iterator[Element]:
@@ -85,21 +92,21 @@ def endpoints(layout: Layout, selected: str) -> Iterator[Element]:
         for service in layout.inventory.services.values()
         if service.key in layout.boxes
         for pod, is_ready in service.endpoints.items()
-        if (end := _end(pod, layout))
+        if (end := layout.shown(pod)) and (not service.is_system or selected in (service.key, pod))
     }
-    shows_all = layout.is_detailed and len(lines) <= MAX_ENDPOINT_LINES
+    shows_all = len(lines) <= MAX_ENDPOINT_LINES
     for service, end, is_ready, is_selected in sorted(lines):
-        if shows_all or is_selected:
+        if is_selected or (shows_all and end in layout.inventory.pods):
             style = "" if is_ready else " unready"
             style += " chosen" if is_selected else " dim" if selected else ""
-            yield path(_route(service, end, layout)[0], f"endpoint{style}")
+            yield path(_route(service, end, layout).data, f"endpoint{style}")
 
 
 def flows(recent: Sequence[Flow], layout: Layout, selected: str) -> Iterator[Element]:
     """Yield an arrow for each flow, through its Service, and then the labels."""
     legs: dict[tuple[str, str], list[Flow]] = {}
     for flow in recent:
-        stops = [_end(each, layout) for each in (flow.client, flow.service, flow.server)]
+        stops = [layout.shown(each) for each in (flow.client, flow.service, flow.server)]
         if stops[0]:
             stops = [each for each in stops if each]
             for leg in itertools.pairwise(stops):
@@ -119,32 +126,24 @@ def flows(recent: Sequence[Flow], layout: Layout, selected: str) -> Iterator[Ele
         label = byte_rate(sum(each.bytes_per_s for each in legs[leg]))
         label += f" · ✕ {drops:.3g} drops/s" if drops else ""
         style = f"flow{' bad' if drops else ''}{' dim' if selected and not is_chosen else ''}"
-        data, (x, y), before, tip = _route(*leg, layout)
+        route = _route(*leg, layout)
         width = min(5.5, 2 + math.log10(1 + packets))
         yield element(
             "g",
             element("title", f"{leg[0]} → {leg[1]}: {packets:.0f} packets/s, {label}"),
-            element("path", d=data, class_="track", stroke_width=round(width, 1)),
-            element("path", d=data, class_="packets", stroke_width=round(width, 1)),
-            path(_arrowhead(before, tip), "head"),
+            element("path", d=route.data, class_="track", stroke_width=round(width, 1)),
+            element("path", d=route.data, class_="packets", stroke_width=round(width, 1)),
+            path(route.arrowhead, "head"),
             class_=style,
         )
         wide = width_of(label) + 16
-        x = min(max(x, wide / 2), layout.width - wide / 2)
-        box = Box(x - wide / 2, y - 10, wide, 20)
         taken = [each for each, _ in labels] + [layout.boxes[each.key] for each in layout.strip]
-        if not any(_overlap(box, each) for each in taken):
-            labels.append((box, pill(label, (x, y), style)))
+        for x, y in route.spots:
+            box = Box(min(max(0, x - wide / 2), layout.width - wide), y - 10, wide, 20)
+            if not any(box.overlaps(each) for each in taken):
+                labels.append((box, pill(label, (box.cx, y), style)))
+                break
     yield from (each for _, each in labels)
-
-
-def _overlap(one: Box, other: Box) -> bool:
-    return (
-        one.x < other.right
-        and other.x < one.right
-        and one.y < other.bottom
-        and other.y < one.bottom
-    )
 
 
 def _arrowhead(before: Point, tip: Point) -> str:

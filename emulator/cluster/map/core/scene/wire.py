@@ -53,6 +53,9 @@ def cables(snapshot: Snapshot, layout: Layout) -> Iterator[Element]:
     busy = {layout.card(each.machine) for each in snapshot.loads if each.bytes_per_s >= _BUSY}
     for card in [card for each in layout.lanes for card in each.row.keys] + layout.servers:
         x, y = layout.port(card, "nic")
+        machine = snapshot.evidence.topology.by_name.get(card.removeprefix("machine/"))
+        if machine and machine.runs_on:
+            continue
         state = layout.inventory.states.get(card.removeprefix("machine/"))
         style = " off" if state and state.name in DOWN else " loaded" if card in busy else ""
         yield path(f"M{x:.1f} {y:.1f}V{layout.lanes_of(card).wire:.1f}", f"cable{style}")
