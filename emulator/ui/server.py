@@ -10,6 +10,7 @@ import os
 import secrets
 import socket
 import traceback
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from aiohttp import web
@@ -19,6 +20,7 @@ from podwire.agents.apiserver.dashboard import files, live_map, topology
 from podwire.agents.apiserver.protocol.request import Request
 from podwire.emulator.base.errors import PodwireError, UsageError
 from podwire.emulator.cluster.client.topology import events_of
+from podwire.emulator.cluster.map.core.probe.overlay import overlay_of
 from podwire.emulator.cluster.map.source import MapSource, view_of
 from podwire.emulator.kube.apimachinery.status import StatusError, bad_request, no_such_path
 from podwire.emulator.ui.access import ADDRESS, Access, token_of
@@ -133,7 +135,15 @@ class Handler:
         return web.json_response(await asyncio.shield(job))
 
     def _frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
-        return self._source.live.frames(view_of(query))
+        view = view_of(query)
+        (probe,), (step,) = (query.get(name, ("",)) for name in ("probe", "step"))
+        if step and not (probe and step.isascii() and step.isdigit()):
+            raise UsageError(f"step: expected the number of a probe's step, got {step!r}")
+        if not probe:
+            return self._source.live.frames(view)
+        way = self._probes.find(probe)
+        overlay = overlay_of(way, int(step) if step else None)
+        return self._source.live.frames(replace(view, pinned=way.pinned), overlay)
 
 
 def _require(request: Request, method: str) -> None:

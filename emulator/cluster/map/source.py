@@ -44,8 +44,8 @@ class MapSource:
 
     def frames(self, query: Mapping[str, Sequence[str]]) -> AsyncGenerator[dict[str, Any]]:
         """Return the frames of the view that a URL's query selects; raises UsageError."""
-        if any(query.get("probe", ())):
-            raise UsageError("probe: probes are available only under 'podwire ui'")
+        if any((*query.get("probe", ()), *query.get("step", ()))):
+            raise UsageError("probes are available only under 'podwire ui'")
         return self.live.frames(view_of(query))
 
     async def aclose(self) -> None:

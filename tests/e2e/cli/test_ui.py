@@ -96,7 +96,7 @@ def test_the_api_server_streams_the_map_read_only(cluster: Podwire) -> None:
     out = cluster.kubectl("get", "--raw", "/podwire/map?timeoutSeconds=1").out
     frame = json.loads(out.splitlines()[0])
     assert frame["can_act"] is False
-    assert "machine/node-2" in json.dumps(frame["endpoints"])
+    assert "machine/node-2" in json.dumps(frame["scene"])
     done = cluster.kubectl("get", "--raw", "/podwire/map?probe=1", check=False)
     assert "only under 'podwire ui'" in done.err
 
@@ -113,6 +113,9 @@ def test_an_action_and_a_probe_equal_their_commands(ui: Ui, cluster: Podwire) ->
     printed = json.loads(cluster.run([*shlex.split(probe["command"]), "-o", "json"]).out)
     assert probe["trace"].keys() == printed.keys()
     assert len(probe["trace"]["path"]) == len(printed["path"]) > 0
+    assert "data-step" not in json.dumps(ui.ask("GET", "/podwire/map?probe=&step=")[1]["scene"])
+    frame = ui.ask("GET", f"/podwire/map?probe={probe['id']}&step=0")[1]
+    assert "data-step" in json.dumps(frame["scene"])
 
 
 @pytest.mark.parametrize(
@@ -122,6 +125,8 @@ def test_an_action_and_a_probe_equal_their_commands(ui: Ui, cluster: Podwire) ->
         ("POST /podwire/probes", {"source": "nobody", "target": "node-0"}, 400, "nobody"),
         ("GET /podwire/actions", None, 405, "only POST"),
         ("GET /podwire/map?layers=paint", None, 400, "paint"),
+        ("GET /podwire/map?probe=1&step=x", None, 400, "step"),
+        ("GET /podwire/map?probe=1", None, 404, "send it again"),
     ],
 )
 def test_bad_input(ui: Ui, request_line: str, body: object, code: int, message: str) -> None:
