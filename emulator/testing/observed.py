@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.emulator.cluster.client.trace_text import heading
 from podwire.emulator.net.wire.describe import describe_packet
 
 if TYPE_CHECKING:
-    from podwire.emulator.cluster.diagnosis.core.path import Stage
+    from collections.abc import Mapping
+
     from podwire.emulator.cluster.diagnosis.traced import Traced
 
 
@@ -53,7 +54,7 @@ class Trace:
     text: str = field(repr=False)
     cause: str = ""
     remedy: str = ""
-    path: tuple[Stage, ...] = field(default=(), repr=False)
+    path: tuple[Mapping[str, Any], ...] = field(default=(), repr=False)
 
     def __str__(self) -> str:
         return self.text
