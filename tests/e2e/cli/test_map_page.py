@@ -1,0 +1,286 @@
+"""The live map in a real browser, through ``podwire ui``."""
+
+from __future__ import annotations
+
+import json
+import signal
+from typing import TYPE_CHECKING, Any
+
+import pytest
+import pytest_asyncio
+
+from tests.support.browser import CHROMIUM, browser
+from tests.support.ui import running_ui
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Iterator
+
+    from tests.support.browser import Page
+    from tests.support.harness import Podwire
+    from tests.support.ui import Ui
+
+pytestmark = [
+    pytest.mark.e2e,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.skipif(not CHROMIUM, reason="no Chromium on this machine"),
+]
+
+HOSTILE = "</text><img src=x onerror=alert(1)><script>alert(1)</script>"
+LIVE = "document.querySelector('[data-connection=live]')"
+HEALTHY = "document.querySelector('.healthy') && !document.querySelector('.picture [data-finding]')"
+FOCUSED_KEY = "document.activeElement.dataset.key"
+# Keeps the map's WebSockets, so that a test can see which are open.
+RECORD_SOCKETS = """
+window.sockets = [];
+window.WebSocket = class extends WebSocket {
+  constructor(...given) {
+    super(...given);
+    if (this.url.includes("podwire/map")) sockets.push(this);
+  }
+};"""
+OPEN_SOCKETS = "sockets.filter((each) => each.readyState !== WebSocket.CLOSED).length"
+
+
+@pytest.fixture(scope="module")
+def ui(cluster: Podwire) -> Iterator[Ui]:
+    """``podwire ui`` for a cluster with two pods and a Service."""
+    cluster.kubectl("run", "client", "--image=nginx", '--overrides={"spec":{"nodeName":"node-0"}}')
+    cluster.kubectl("create", "deployment", "web", "--image=nginx", "--replicas=2")
+    cluster.kubectl("expose", "deployment", "web", "--port=80")
+    cluster.kubectl("rollout", "status", "deployment/web")
+    with running_ui(cluster) as started:
+        yield started
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def tab(ui: Ui, tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Page]:
+    async with browser(tmp_path_factory.mktemp("browser")) as page:
+        await page.use_width(1280, 720)
+        await page.begin_with(RECORD_SOCKETS)
+        await page.go(ui.url)
+        await page.until(LIVE)
+        yield page
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def page(tab: Page) -> AsyncIterator[Page]:
+    """The default view of a healthy cluster.  No test may leave an error in the console."""
+    await open_view(tab, "#/network")
+    await tab.until(HEALTHY)
+    yield tab
+    errors, tab.errors = tab.errors, []
+    assert errors == []
+
+
+async def open_view(page: Page, view: str) -> None:
+    await page.evaluate(f"""new Promise((resolve) => {{
+      addEventListener("hashchange", () => resolve(), {{ once: true }});
+      history.replaceState(null, "", "#");
+      location.hash = {json.dumps(view)};
+    }})""")
+    if view.startswith("#/network"):
+        await page.until(LIVE)
+
+
+def item(key: str) -> str:
+    return f'.picture [data-key="{key}"][tabindex]'
+
+
+def found(selector: str) -> str:
+    return f"document.querySelector({json.dumps(selector)})"
+
+
+async def query(page: Page) -> Any:
+    return await page.evaluate('import("./view/links.js").then((it) => it.currentRoute().query)')
+
+
+async def test_the_map_agrees_with_kubectl(page: Page, cluster: Podwire) -> None:
+    boxes = await page.evaluate("""Object.fromEntries(
+      [...document.querySelectorAll(".picture [data-key][tabindex]")].map((each) =>
+        [each.dataset.key, each.getBoundingClientRect().toJSON()]))""")
+
+    def shown(prefix: str) -> set[str]:
+        return {key.removeprefix(prefix) for key in boxes if key.startswith(prefix)}
+
+    def names(kind: str) -> set[str]:
+        return {each["metadata"]["name"] for each in cluster.get(kind)["items"]}
+
+    assert shown("machine/") - {"controlplane", "etcd", "gateway"} == names("nodes")
+    assert shown("pod/default/") == names("pods")
+    assert shown("service/default/") | {"kubernetes"} == names("services")
+    for pod in cluster.get("pods")["items"]:
+        inner = boxes[f"pod/default/{pod['metadata']['name']}"]
+        outer = boxes[f"machine/{pod['spec']['nodeName']}"]
+        assert outer["left"] <= inner["left"] < inner["right"] <= outer["right"]
+        assert outer["top"] <= inner["top"] < inner["bottom"] <= outer["bottom"]
+    assert "flannel" in await page.evaluate(f"{found('h1')}.textContent")
+
+
+@pytest.mark.parametrize(
+    ("fault", "repair"),
+    [
+        ("ip route del {subnet}", "ip route add {route}"),
+        ("iptables -I INPUT -p udp --dport 8472 -j DROP", "iptables -D INPUT 1"),
+        ("sysctl -w net.ipv4.ip_forward=0", "sysctl -w net.ipv4.ip_forward=1"),
+        ("ip link del flannel.1", "systemctl restart flanneld"),
+        ("ip link set eth0 down", "ip link set eth0 up; ip route replace {default}"),
+    ],
+    ids=["route", "firewall", "forwarding", "tunnel", "nic"],
+)
+async def test_a_manual_fault_appears_with_its_finding_until_it_is_repaired(
+    page: Page, cluster: Podwire, fault: str, repair: str
+) -> None:
+    routes = cluster.node("node-1", "ip", "route").out.splitlines()
+    route = next(each for each in routes if "flannel.1" in each)
+    values = {"route": route, "subnet": route.split()[0], "default": routes[0]}
+    cluster.node("node-1", "sh", "-c", fault.format(**values))
+    try:
+        await page.until(found(".picture [data-finding]"))
+        diagnosis = json.loads(cluster.podwire("diagnose", "-o", "json", check=False).out)
+        finding = diagnosis["findings"][0]
+        assert "node-1" in finding["cause"]
+        await page.shows(finding["cause"], finding["remedy"])
+        await page.until(found(f'.picture [data-finding="{finding["kind"]}"]'))
+        assert "New finding: " in await page.evaluate(f"{found('#announcer')}.textContent")
+        await page.click(".findings button")
+        assert "node-1" in (await query(page))["selected"]
+    finally:
+        cluster.node("node-1", "sh", "-c", repair.format(**values))
+    await page.until(HEALTHY)
+    assert "Resolved: " in await page.evaluate(f"{found('#announcer')}.textContent")
+
+
+async def test_a_click_partitions_a_link_and_shows_the_command(
+    page: Page, cluster: Podwire
+) -> None:
+    command = f"podwire cut --name {cluster.name} node-0 node-1"
+    await page.click(f"{item('machine/node-0')} text", "node-0")
+    await page.shows(command)
+    await page.click(".action button", "Partition from node-1")
+    assert await page.until(f"{found('[data-outcome=done] code')}.textContent") == command
+    await page.until(found(".findings"))
+    assert cluster.node("node-0", "ping", "-c1", "-W0.2", "172.17.4.202", check=False).code == 1
+    await page.click(".faults button")
+    await page.until(f"{found('[data-outcome=done] code')}.textContent.includes('podwire heal')")
+    await page.until(HEALTHY)
+    cluster.node("node-0", "ping", "-c1", "172.17.4.202")
+
+
+async def test_a_click_crashes_a_node(page: Page, cluster: Podwire) -> None:
+    await page.click(f"{item('machine/node-2')} text", "node-2")
+    await page.click(".action button[aria-label*='podwire crash']")
+    await page.until(found('[data-key="machine/node-2"][data-state=crashed]'))
+    await page.until(f"{found('.happenings')}.innerText.includes('node-2')")
+    cluster.podwire("heal")
+    await page.until(HEALTHY)
+
+
+async def test_hostile_text_stays_text(page: Page, cluster: Podwire) -> None:
+    rule = ("INPUT", "-p", "udp", "--dport", "8472", "-m", "comment", "--comment", HOSTILE)
+    cluster.node("node-1", "iptables", "-I", *rule, "-j", "DROP")
+    await page.shows(HOSTILE)
+    assert not await page.evaluate(found("main :is(img, script)"))
+    cluster.node("node-1", "iptables", "-D", "INPUT", "1")
+    await open_view(page, f"#/network?tab=details&selected=pod/default/{HOSTILE.replace('=', '')}")
+    await page.shows("<script>alert(1)</script>")
+    assert not await page.evaluate(found("main :is(img, script)"))
+
+
+async def test_only_shapes_and_text_of_a_scene_are_drawn(page: Page) -> None:
+    link = ["use", {"href": "other.svg#a", "onclick": "alert(1)", "style": "fill: red"}, []]
+    others = [[tag, {}, ["x"]] for tag in ("script", "style", "foreignObject", "a", "image")]
+    scene = ["svg", {}, [*others, link, ["text", {"data-key": "k"}, ["<b>"]]]]
+    drawn = await page.evaluate(f"""(async () => {{
+      const {{ safeSvg }} = await import("./model/svg.js");
+      const {{ patch }} = await import("./view/patch.js");
+      const parent = document.createElement("div");
+      patch(parent, safeSvg({json.dumps(scene)}));
+      return parent.innerHTML;
+    }})()""")
+    assert drawn == '<svg><use></use><text data-key="k">&lt;b&gt;</text></svg>'
+
+
+async def test_the_keyboard_reaches_everything(page: Page) -> None:
+    keys = "[...document.querySelectorAll('.picture [tabindex]')].map((each) => each.dataset.key)"
+    await page.evaluate(f"{found('#theme')}.focus()")
+    for key in await page.evaluate(keys):
+        await page.press("Tab")
+        assert await page.evaluate(FOCUSED_KEY) == key
+    await page.press("Tab")
+    await page.press("ArrowRight")
+    await page.shows("Only flows with drops")
+
+    client = found(item("pod/default/client"))
+    await page.evaluate(f"{client}.focus()")
+    await page.press("ArrowRight")
+    assert await page.evaluate(FOCUSED_KEY) not in ("pod/default/client", None)
+    await page.evaluate(f"{client}.focus()")
+    await page.press("Enter")
+    await page.until("document.activeElement.querySelector('h2').innerText.includes('client')")
+    await page.press("Escape")
+    assert "selected" not in await query(page)
+
+    # The focused element survives a new picture.
+    count = "document.querySelectorAll('.picture *').length"
+    before = await page.evaluate(f"window.focused = document.activeElement, {count}")
+    await page.press("2")
+    await page.press("3")
+    await page.until(f"{count} < {before}")
+    assert (await query(page))["layers"] == "wire,traffic"
+    assert await page.evaluate(f"{found('[data-layer=tunnels]')}.ariaPressed") == "false"
+    assert await page.evaluate(f"focused === document.activeElement && focused === {client}")
+
+
+async def test_flows_come_from_real_traffic(page: Page, cluster: Podwire) -> None:
+    await open_view(page, "#/network?tab=flows")
+    address = cluster.get("service", "web")["spec"]["clusterIP"]
+    loop = f"while true; do curl -s -m 1 -o /dev/null {address}; sleep 0.2; done"
+    cluster.kubectl("run", "caller", "--image=curlimages/curl", "--command", "--", "sh", "-c", loop)
+    await page.shows("caller → web-", "80 via web")
+    await page.click("#only-drops")
+    await page.shows("No flow has drops")
+    cluster.kubectl("delete", "pod", "caller", "--now")
+
+
+async def test_the_theme_can_differ_from_the_system_s(page: Page) -> None:
+    async def background(theme: str, system: str) -> Any:
+        await page.use_colours(system)
+        await page.evaluate(f"{found('#theme')}.value = '{theme}'")
+        await page.evaluate(f"{found('#theme')}.dispatchEvent(new Event('change'))")
+        return await page.evaluate("getComputedStyle(document.body).backgroundColor")
+
+    dark, light = await background("dark", "light"), await background("light", "dark")
+    assert dark == await background("system", "dark")
+    assert dark != light == await background("system", "light")
+    assert await page.evaluate("document.documentElement.scrollHeight") == 720
+
+
+async def test_the_stream_is_open_only_while_the_map_is_visible(page: Page) -> None:
+    for is_hidden, count in (("true", 0), ("false", 1)):
+        await page.evaluate(f"""
+          Object.defineProperty(document, "hidden", {{ value: {is_hidden}, configurable: true }});
+          document.dispatchEvent(new Event("visibilitychange"))""")
+        await page.until(f"{OPEN_SOCKETS} === {count} && !!{LIVE} === !{is_hidden}")
+    await open_view(page, "#/pods")
+    await page.until(f"{OPEN_SOCKETS} === 0")
+
+
+# -- last, as it ends the server ------------------------------------------------------------------
+
+
+async def test_a_lost_connection_is_shown(page: Page, ui: Ui) -> None:
+    await open_view(page, "#/network?selected=machine/node-0&tab=details")
+    await page.until(found(".action button:enabled"))
+    ui.process.send_signal(signal.SIGSTOP)
+    try:
+        await page.shows("Not live", "The server is not responding.")
+    finally:
+        ui.process.send_signal(signal.SIGCONT)
+    await page.until(LIVE)
+    ui.process.terminate()
+    await page.shows("Not live", "The map shows the state at")
+    assert not await page.evaluate(found(".action button:enabled"))
+    await page.go("about:blank")
+    # The browser itself logs each failed connection.
+    assert all("net::ERR_" in error or "WebSocket" in error for error in page.errors)
+    page.errors.clear()
