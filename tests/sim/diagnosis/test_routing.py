@@ -221,4 +221,12 @@ async def test_row_79_weave(podwire_cluster: Cluster) -> None:
     await set_scene(cluster)
     assert await cluster.diagnose() == []
     await sh(cluster, "node-1", "iptables -I INPUT -p udp --dport 6783 -j DROP")
-    await only_finding(cluster, "node-1's firewall drops Weave's frames", "6783", traced=True)
+    finding = await only_finding(cluster, "node-1's firewall drops Weave's frames", "6783")
+    # The probe itself meets the rule, so the trace quotes it.
+    trace = await cluster.trace("client", "w1:80")
+    assert (trace.delivered, trace.cause) == (
+        False,
+        "node-1's firewall drops weave's sleeve packets (UDP 6783) by filter INPUT rule 1: "
+        "-p udp --dport 6783 -j DROP.",
+    )
+    assert trace.remedy.partition(": ")[2] == finding.remedy.partition(": ")[2] != ""
