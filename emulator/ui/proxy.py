@@ -57,7 +57,9 @@ class Proxy:
                     async with response:
                         return await _buffered(response)
         except (PodwireError, aiohttp.ClientError, OSError) as error:
-            text = f"The API server is unavailable: {str(error) or 'timeout'}"
+            is_refused = isinstance(error, aiohttp.ClientConnectorError)
+            why = "cannot connect to it" if is_refused else str(error) or "timeout"
+            text = f"The API server is unavailable: {why}"
             return web.Response(status=HTTPStatus.BAD_GATEWAY, text=text)
 
         async def produce(write: Write) -> None:
